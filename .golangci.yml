@@ -1,8 +1,14 @@
-# Opt-in (`make golangci`); `make test` needs no linter. The dependency rules also
-# run as a plain Go test in internal/lint, which is the authority.
+# `make golangci` and `make test` apply this to the Go files added after 2684d80
+# (internal/ci/lintnew). For import rules, internal/lint is the authority.
 version: "2"
 run:
   timeout: 10m
+  relative-path-mode: wd
+# No limits: problems in exempt files must not crowd out the others.
+issues:
+  max-issues-per-linter: 0
+  max-same-issues: 0
+  uniq-by-line: false
 linters:
   default: none
   enable:
@@ -32,7 +38,7 @@ linters:
       rules:
         raft:
           list-mode: lax
-          files: ["!**/cluster/**", "!**/raftfsm/raftadapter.go"]
+          files: ["!**/cluster/**", "!**/raftfsm/raftadapter.go", "!$test"]
           deny:
             - pkg: github.com/hashicorp/raft
               desc: only under cluster and in raftfsm/raftadapter.go

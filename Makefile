@@ -61,7 +61,7 @@ runtests := $(GO) run ./internal/ci/runtests
 # What `keelstate-jepsen run` tells the report of the tree that it tests.
 jepsen_run = bin/keelstate-jepsen run $(if $(SEED),--seed $(SEED)) --revision "$$(git describe --always --dirty --abbrev=12)"
 
-.PHONY: help deps tools build node keelctl flights harness jepsen soak rocksdb-release test test-long unit race stress chaos mutants \
+.PHONY: help deps tools build node keelctl flights harness jepsen soak rocksdb-release check test test-long unit race stress chaos mutants \
   meta crash fuzz bench demo up down status lint golangci proto proto-check fmt vet clean
 
 help: ## list the targets
@@ -71,8 +71,9 @@ help: ## list the targets
 deps: ## install what the build needs and the machine lacks
 	@build/deps.sh
 
-tools: deps ## build what tests run beside the product, once, into .deps/bin (versitygw; about 90 s of one core)
+tools: deps ## install the test tools into .deps/bin, once (versitygw, golangci-lint)
 	@GO="$(GO)" build/tools.sh
+	@GO="$(GO)" build/golangci.sh
 
 build: node keelctl harness flights ## build bin/keelstate-node, keelctl, keelstate-jepsen and the examples
 
@@ -93,6 +94,9 @@ harness: deps
 
 rocksdb-release: deps ## build and cache RocksDB without assertions in .deps (about 9 minutes)
 	@JOBS=$(JOBS) build/rocksdb-release.sh
+
+check: build ## build, lint and the fast unit tests, for everyday work
+	@$(runtests) -stages checks,fast
 
 test: deps tools ## run all stages and end with "N passed, N failed, N skipped"
 	@$(runtests)
@@ -151,12 +155,11 @@ down: ## stop them
 status: ## show them
 	@scripts/status.sh $(ARGS)
 
-lint: deps ## vet, gofmt, layering, dependencies
+lint: deps ## vet, gofmt, golangci-lint, layering, dependencies
 	@$(runtests) -stages checks
 
-golangci: deps ## golangci-lint, where it is installed (opt-in; not part of make test)
-	@command -v golangci-lint >/dev/null || { echo "golangci-lint is not installed; make lint needs nothing" >&2; exit 1; }
-	golangci-lint run
+golangci: deps ## golangci-lint on the Go files added after 2684d80
+	@GO="$(GO)" $(GO) run ./internal/ci/lintnew
 
 # Generated code is committed, so only a change of api/proto needs this.
 proto: ## regenerate api/keelstatepb from api/proto

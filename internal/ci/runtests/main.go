@@ -32,7 +32,7 @@ type runner struct {
 
 func main() {
 	var opts options
-	flag.StringVar(&opts.stages, "stages", "", "comma-separated stages to run (default: all but fuzz)")
+	flag.StringVar(&opts.stages, "stages", "", "comma-separated stages to run (default: all but fast and fuzz)")
 	flag.BoolVar(&opts.long, "long", false, "race detector everywhere, repetitions, fuzzing")
 	flag.StringVar(&opts.fuzzTime, "fuzztime", "10s", "time for each fuzz target")
 	list := flag.Bool("list", false, "list the stages")
@@ -77,7 +77,7 @@ func choose(all []stage, opts options) ([]stage, error) {
 	}
 	var chosen []stage
 	for _, s := range all {
-		if slices.Contains(wanted, s.name) || wanted == nil && (s.byDefault || opts.long) {
+		if slices.Contains(wanted, s.name) || wanted == nil && (s.byDefault || opts.long && s.name != fastStage) {
 			if opts.long {
 				s.limit *= 6
 			}

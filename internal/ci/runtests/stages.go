@@ -46,7 +46,8 @@ const clustersAtOnce = "4"
 
 func stages() []stage {
 	return []stage{
-		{"checks", "go vet, gofmt, layering and dependency rules", 6 * time.Minute, true, runChecks},
+		{"checks", "go vet, gofmt, golangci-lint, layering and dependency rules", 12 * time.Minute, true, runChecks},
+		{fastStage, "the unit tests that start no cluster", 6 * time.Minute, false, runFast},
 		{"unit", "all packages; in a plain run those that the stage race does not run anyway", 13 * time.Minute, true, runUnit},
 		{"race", "the concurrent packages under the race detector", 13 * time.Minute, true, runRace},
 		{"meta", "random operations against a model", 6 * time.Minute, true, runMeta},
@@ -61,6 +62,7 @@ func runChecks(ctx context.Context, r *runner) tally {
 	var t tally
 	t.add(r.check(ctx, "checks", "go vet ./...", "go", "vet", "./..."))
 	t.add(r.gofmt(ctx))
+	t.add(r.check(ctx, "checks", "golangci-lint", "go", "run", "./internal/ci/lintnew"))
 	// Never from the cache: what the rules look at are all files of the tree.
 	t.add(r.goTest(ctx, "checks", []string{"./internal/lint/..."}, "-count=1"))
 	return t
