@@ -132,7 +132,8 @@ func (b *Batch) Start(ctx context.Context) *Pending {
 
 // Wait waits for the result. If parts failed the error is the first of them;
 // Result tells them apart. When ctx ends first the outcome is unknown, and the
-// client goes on to resolve the request in the background.
+// client goes on to resolve the request in the background, unless no attempt can
+// have applied it: then it is taken back and the outcome is not applied.
 func (p *Pending) Wait(ctx context.Context) (Result, error) {
 	if p.err != nil {
 		return Result{}, p.err

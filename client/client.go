@@ -52,17 +52,18 @@ func Open(ctx context.Context, endpoints []string, opts ...Option) (*Client, err
 	if len(endpoints) == 0 {
 		return nil, invalid("endpoints", "give at least one host:port")
 	}
-	for i, e := range endpoints {
-		if e == "" {
-			return nil, invalid(fmt.Sprintf("endpoints[%d]", i), "it is empty")
-		}
-	}
 	if err := ctx.Err(); err != nil {
 		return nil, deadlineError(err, OutcomeNotApplied)
 	}
 	c := &Client{opts: defaults(), endpoints: append([]string(nil), endpoints...), ready: make(chan struct{})}
 	for _, o := range opts {
 		o(&c.opts)
+	}
+	for i, e := range c.endpoints {
+		c.endpoints[i] = strings.TrimSpace(e)
+		if err := c.opts.checkEndpoint(fmt.Sprintf("endpoints[%d]", i), c.endpoints[i]); err != nil {
+			return nil, err
+		}
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.budget = newBudget(c.opts.retryRatio, c.opts.retryFloor)
@@ -92,7 +93,7 @@ func (c *Client) Ready(ctx context.Context) error {
 			e.Outcome = OutcomeNotApplied
 			return &e
 		}
-		return deadlineError(ctx.Err(), OutcomeNotApplied)
+		return deadlineError(ctx.Err(), OutcomeNotApplied).at(strings.Join(c.endpoints, ", "))
 	}
 }
 
@@ -153,11 +154,11 @@ func (c *Client) start() bool {
 }
 
 // note keeps why the topology could not be learned, for Ready.
-func (c *Client) note(err error) {
+func (c *Client) note(address string, err error) {
 	if err == nil || c.ctx.Err() != nil {
 		return
 	}
-	e := fromStatus(err)
+	e := fromNode(address, err)
 	c.opts.log.Debug("watching the topology ended", "error", e)
 	c.mu.Lock()
 	c.mu.lastErr = e
@@ -186,8 +187,9 @@ func (c *Client) bounded(ctx context.Context) (context.Context, context.CancelFu
 type CallOption func(*callOptions)
 
 type callOptions struct {
-	attempt time.Duration // 0: the call's context bounds the attempts
-	free    bool          // retries are not counted in the budget
+	attempt  time.Duration // 0: the call's context bounds the attempts
+	retryFor time.Duration // 0: until the call's context ends
+	free     bool          // retries are not counted in the budget
 }
 
 // AttemptTimeout bounds each attempt of one Call in place of the client's
@@ -195,6 +197,12 @@ type callOptions struct {
 // leaves the bound to the context of the call.
 func AttemptTimeout(d time.Duration) CallOption {
 	return func(o *callOptions) { o.attempt = max(d, 0) }
+}
+
+// RetryFor makes Call give up when its attempts still fail d after the first one
+// failed. It never interrupts an attempt. Zero retries until the context ends.
+func RetryFor(d time.Duration) CallOption {
+	return func(o *callOptions) { o.retryFor = d }
 }
 
 func withoutBudget(o *callOptions) { o.free = true }
@@ -215,6 +223,7 @@ func (c *Client) Call(ctx context.Context, f func(context.Context, grpc.ClientCo
 	var last, why *Error         // why is the newest that says more than that time ran out
 	outcome := OutcomeNotApplied // of all attempts so far
 	again := false               // an attempt of the round calls for another
+	var failingSince time.Time
 	for round := 0; ; round++ {
 		again = false
 		for _, address := range c.candidates() {
@@ -229,13 +238,11 @@ func (c *Client) Call(ctx context.Context, f func(context.Context, grpc.ClientCo
 			if err == nil {
 				return nil
 			}
-			if last = fromStatus(err); last.Outcome != OutcomeNotApplied {
+			if last = fromNode(address, err); last.Outcome != OutcomeNotApplied {
 				outcome = OutcomeUnknown
 			}
 			last.Outcome = outcome
-			if !errors.Is(last, ErrDeadline) {
-				why = last
-			}
+			why = rootCause(why, last)
 			if last.Code == codeIdentity && ctx.Err() == nil {
 				continue // the address is another cluster's by now; others may still be ours
 			}
@@ -249,14 +256,14 @@ func (c *Client) Call(ctx context.Context, f func(context.Context, grpc.ClientCo
 		}
 		switch {
 		case ctx.Err() != nil:
-			e := deadlineError(fmt.Errorf("%w: %w", ctx.Err(), last), outcome)
-			if e.Hint == "" && why != nil {
-				e.Hint = "before, " + strings.TrimPrefix(why.Error(), "keel: ")
-			}
-			return e
+			return deadlineError(fmt.Errorf("%w: %w", ctx.Err(), last), outcome).because(why)
 		case c.ctx.Err() != nil:
 			return newError(ErrClosed, outcome, "")
 		case !again:
+			return last
+		case round == 0:
+			failingSince = time.Now()
+		case o.retryFor > 0 && time.Since(failingSince) >= o.retryFor:
 			return last
 		}
 		wait := max(c.opts.backoff(round), last.RetryAfter)

@@ -26,7 +26,8 @@
 //	     ones are sent again in order before new ones.
 //	KC3  An error says what is known: not applied, applied or unknown. A call
 //	     that ends early (deadline, cancelled) leaves its request open in the
-//	     session; the client goes on to resolve it in the background.
+//	     session; the client goes on to resolve it in the background. A request
+//	     that no attempt can have applied is taken back instead.
 //	KC4  After a session has ended none of its requests is sent under another
 //	     session if it may have been applied.
 //	KC5  Every queue is bounded in count or bytes; a full one makes callers

@@ -89,28 +89,19 @@ type Error struct {
 	// batch, -1 where none is.
 	Ordinal int
 
-	cause  error
-	stream bool // it ended a stream that others share
+	cause   error
+	message string // the cause in full, where Hint is taken by a remedy
+	stream  bool   // it ended a stream that others share
 }
 
-// Error is one line of text: field, condition, shard, hint.
+// Error is one line of text: field, condition, shard, outcome, hint.
 func (e *Error) Error() string {
 	var b strings.Builder
-	b.WriteString("keel: ")
-	if e.Field != "" {
-		b.WriteString(e.Field + ": ")
-	}
-	if text := base.SentinelOf(e.cause).Error(); text != "" {
-		b.WriteString(text)
-	} else { // a reason of a newer server
-		b.WriteString(e.cause.Error())
-	}
+	b.WriteString("keel: " + e.condition())
 	if e.Shard != 0 {
 		fmt.Fprintf(&b, ", shard %d", e.Shard)
 	}
-	if e.Outcome != OutcomeNotApplied {
-		fmt.Fprintf(&b, ", outcome %s", e.Outcome)
-	}
+	fmt.Fprintf(&b, ", outcome %s", e.Outcome)
 	if e.Hint != "" {
 		b.WriteString(" (" + e.Hint + ")")
 	}
@@ -141,6 +132,8 @@ func asError(err error) *Error {
 		}
 		if text := d.Cause.Error(); e.Hint == "" && text != s.Error() {
 			e.Hint = text
+		} else if text != s.Error() {
+			e.message = text
 		}
 	} else if text := err.Error(); text != s.Error() {
 		e.Hint = strings.TrimPrefix(text, s.Error()+": ")

@@ -35,9 +35,9 @@ func TestReadyNamesTheFounding(t *testing.T) {
 		want []string
 	}{
 		"phase and problem": {[]*keelstatepb.Operation{{Kind: "other", Phase: "x"}, {Kind: "found", Phase: "admit", Error: "node n3 at n3:1: down"}},
-			[]string{"being founded", "phase admit", "node n3 at n3:1: down"}},
-		"phase alone":         {[]*keelstatepb.Operation{{Kind: "found", Phase: "place"}}, []string{"being founded", "phase place"}},
-		"nothing known of it": {nil, []string{"being founded"}},
+			[]string{"being initialized", "phase admit", "node n3 at n3:1: down"}},
+		"phase alone":         {[]*keelstatepb.Operation{{Kind: "found", Phase: "place"}}, []string{"being initialized", "phase place"}},
+		"nothing known of it": {nil, []string{"being initialized"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFake(t, 1, &operations{list: tc.list})

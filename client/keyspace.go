@@ -90,6 +90,9 @@ func declarationOf(d *keelstatepb.Declaration) (Declaration, error) {
 // Declare declares a state. Declaring an equal one again does nothing, and
 // created is false; one that differs is ErrConflict and names the field.
 func (c *Client) Declare(ctx context.Context, d Declaration) (got Declaration, created bool, err error) {
+	if err := checkStateName(d.Keyspace, d.Name); err != nil {
+		return d, false, err
+	}
 	if kinds[d.Kind] == 0 {
 		return d, false, invalid("kind", "one of value, list, map, reducing, aggregating")
 	}
@@ -111,6 +114,9 @@ func (c *Client) Declare(ctx context.Context, d Declaration) (got Declaration, c
 
 // Drop drops a state and all that it holds.
 func (c *Client) Drop(ctx context.Context, keyspace, name string) error {
+	if err := checkStateName(keyspace, name); err != nil {
+		return err
+	}
 	return c.Call(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		resp, err := keelstatepb.NewClusterClient(conn).DropState(ctx, &keelstatepb.DropStateRequest{Keyspace: keyspace, Name: name})
 		c.sawRevision(resp.GetRevision())
@@ -120,6 +126,9 @@ func (c *Client) Drop(ctx context.Context, keyspace, name string) error {
 
 // States lists the declared states of a keyspace, or of all if it is empty.
 func (c *Client) States(ctx context.Context, keyspace string) ([]Declaration, error) {
+	if err := checkName("keyspace", keyspace); err != nil && keyspace != "" {
+		return nil, err
+	}
 	var resp *keelstatepb.ListStatesResponse
 	err := c.Call(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
 		resp, err = keelstatepb.NewClusterClient(conn).ListStates(ctx, &keelstatepb.ListStatesRequest{Keyspace: keyspace})
@@ -140,6 +149,9 @@ func (c *Client) States(ctx context.Context, keyspace string) ([]Declaration, er
 
 // FindState returns one declared state, or ErrUndeclared.
 func (c *Client) FindState(ctx context.Context, keyspace, name string) (Declaration, error) {
+	if err := checkStateName(keyspace, name); err != nil {
+		return Declaration{}, err
+	}
 	states, err := c.States(ctx, keyspace)
 	if err != nil {
 		return Declaration{}, err

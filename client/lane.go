@@ -69,6 +69,8 @@ type lane struct {
 	cause    cause
 	failures int // generations without any final answer
 	node     string
+	address  string // of node
+	why      *Error // what has held the lane up since its last final answer
 	// news has one slot: a value ends the pause of a resumption.
 	news chan struct{}
 }
@@ -147,6 +149,7 @@ func (l *lane) targetLocked() (*writePipe, route, bool) {
 			return n.writes(), r, true
 		}
 	}
+	l.why = asError(err)
 	l.breakLocked(false, 0)
 	return nil, r, false
 }
@@ -193,11 +196,12 @@ func (l *lane) sendLocked(pipe *writePipe, w *write, previous uint64, r *route) 
 		MetadataRevision: c.revision.Load(), Atomic: w.content.Atomic,
 		Preconditions: w.content.Preconditions, Mutations: w.content.Mutations,
 	}
-	attempt, node := l.attempt, r.node
+	attempt, node, address := l.attempt, r.node, r.address
 	x := &writeX{req: req, size: w.size, done: func(res *keelstatepb.WriteResult, err error, sent bool) {
-		l.answer(w, attempt, node, res, err, sent)
+		l.answer(w, attempt, node, address, res, err, sent)
 	}}
 	if err := pipe.enqueue(x); err != nil {
+		l.why = fromNode(address, err)
 		l.breakLocked(false, 0)
 		return false
 	}
@@ -206,7 +210,7 @@ func (l *lane) sendLocked(pipe *writePipe, w *write, previous uint64, r *route) 
 		l.progress = time.Now()
 	}
 	l.inFlight++
-	l.node = node
+	l.node, l.address = node, address
 	return true
 }
 
@@ -221,12 +225,12 @@ func (l *lane) floorLocked(number uint64) uint64 {
 }
 
 // answer takes in what became of one attempt.
-func (l *lane) answer(w *write, attempt uint64, node string, res *keelstatepb.WriteResult, err error, sent bool) {
+func (l *lane) answer(w *write, attempt uint64, node, address string, res *keelstatepb.WriteResult, err error, sent bool) {
 	c := l.session.client
 	var e *Error
 	switch {
 	case err != nil:
-		e = streamError(err, sent)
+		e = streamError(address, err, sent)
 	case res.GetError() != nil:
 		e = fromDetail(res.GetError())
 	default:
@@ -248,7 +252,7 @@ func (l *lane) answer(w *write, attempt uint64, node string, res *keelstatepb.Wr
 	case w.resolved:
 	case e == nil:
 		w.replayed = res.GetReplayed()
-		l.failures = 0
+		l.failures, l.why = 0, nil
 		l.resolveLocked(w, res.GetToken(), nil)
 	case final(e, err):
 		l.finalLocked(w, res, e)
@@ -281,7 +285,7 @@ func (l *lane) finalLocked(w *write, res *keelstatepb.WriteResult, e *Error) {
 		// The state may have been dropped after an attempt was applied.
 		e.Outcome = OutcomeUnknown
 	}
-	l.failures = 0
+	l.failures, l.why = 0, nil
 	l.resolveLocked(w, res.GetToken(), e)
 }
 
@@ -297,6 +301,7 @@ func (l *lane) retryLocked(w *write, node string, e *Error, err error, current b
 	if !current {
 		return
 	}
+	l.why = rootCause(l.why, e)
 	switch e.Code {
 	case base.ErrNotLeader.Reason:
 		l.breakLocked(c.misrouted(l.shard, node, e) && l.failures == 0, 0)
@@ -409,28 +414,54 @@ func (l *lane) takeBack(before time.Time, atOnce bool) {
 	c.opts.log.Warn("a node gave no answer in time; trying another", "node", l.node, "shard", l.shard, "open", l.inFlight)
 	for _, w := range l.window {
 		if w.flying {
-			unsent := w.pipe.drop(w.exchange)
+			unsent, _ := w.pipe.recall(w.exchange)
+			unsent = unsent || w.pipe.drop(w.exchange)
 			w.maybe, w.flying = w.maybe || !unsent, false
 		}
 	}
 	c.misrouted(l.shard, l.node, &Error{})
 	c.refresh()
+	l.why = deadlineError(context.DeadlineExceeded, OutcomeUnknown).at(l.address)
 	l.attempt++ // answers still to come belong to the past
 	l.inFlight = 0
 	l.breakLocked(atOnce, 0)
 }
 
-// withdraw takes back a write that was never sent; false if it was.
-func (l *lane) withdraw(w *write, why *Error) bool {
+// withdraw handles the end of a caller's context and returns the caller's result.
+// A write that no attempt can have applied is taken back; any other stays open.
+func (l *lane) withdraw(w *write, ctxErr error) *Error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if w.sent && !w.resolved {
-		return false
+	if w.resolved {
+		return w.err
 	}
-	if !w.resolved {
-		l.resolveLocked(w, nil, why)
+	e := deadlineError(ctxErr, OutcomeUnknown)
+	e.Shard = l.shard
+	if w.flying {
+		e.at(l.address)
 	}
-	return true
+	e.because(l.why)
+	if w.maybe || w.flying && !l.recallLocked(w) {
+		return e
+	}
+	e.Outcome = OutcomeNotApplied
+	l.resolveLocked(w, nil, e)
+	return e
+}
+
+// recallLocked takes back the attempt in flight if it still waits for a connection.
+// Writes behind it that name it as their predecessor are refused and sent again.
+func (l *lane) recallLocked(w *write) bool {
+	unsent, notified := w.pipe.recall(w.exchange)
+	if !notified {
+		w.flying = false
+		l.inFlight--
+		l.resumeLocked()
+	}
+	if unsent {
+		l.session.client.misrouted(l.shard, l.node, &Error{})
+	}
+	return unsent
 }
 
 // resolveLocked makes a write's result final and moves the window.

@@ -65,7 +65,7 @@ func (c *Client) node(address string) (*node, error) {
 	if !c.opts.credentials {
 		dial = append(dial, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	}
-	dial = append(dial, grpc.WithChainUnaryInterceptor(markUnsent, c.nameCluster), grpc.WithChainStreamInterceptor(c.nameClusterOnStream))
+	dial = append(dial, grpc.WithChainUnaryInterceptor(refuseUnencodable, markUnsent, c.nameCluster), grpc.WithChainStreamInterceptor(markUnopened, c.nameClusterOnStream))
 	conn, err := grpc.NewClient("passthrough:///"+address, append(dial, c.opts.dial...)...)
 	if err != nil {
 		return nil, fmt.Errorf("connecting to %s: %w: %w", address, ErrUnavailable, err)
@@ -133,6 +133,19 @@ func markUnsent(ctx context.Context, method string, req, reply any, conn *grpc.C
 	if err == nil || to.Addr != nil || apierr.DetailOf(err) != nil {
 		return err
 	}
+	return unsent(err)
+}
+
+// markUnopened does the same for a stream that could not be opened.
+func markUnopened(ctx context.Context, d *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+	s, err := open(ctx, d, conn, method, opts...)
+	if err != nil && apierr.DetailOf(err) == nil {
+		return nil, unsent(err)
+	}
+	return s, err
+}
+
+func unsent(err error) error {
 	st := status.Convert(err)
 	switch st.Code() {
 	case codes.Unavailable:

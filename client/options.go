@@ -16,6 +16,7 @@ type options struct {
 	log            *slog.Logger
 	dial           []grpc.DialOption
 	credentials    bool // dial has transport credentials
+	customDial     bool // dial may hold a dialer of the caller
 	lease          time.Duration
 	attemptTimeout time.Duration
 	callTimeout    time.Duration
@@ -66,7 +67,7 @@ func WithLogger(l *slog.Logger) Option { return func(o *options) { o.log = l } }
 
 // WithDialOptions adds gRPC dial options, for example interceptors.
 func WithDialOptions(d ...grpc.DialOption) Option {
-	return func(o *options) { o.dial = append(o.dial, d...) }
+	return func(o *options) { o.dial, o.customDial = append(o.dial, d...), true }
 }
 
 // WithTransportSecurity sets the credentials of the transport, for example

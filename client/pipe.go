@@ -106,6 +106,18 @@ func (p *pipe[Q, A]) drop(x *exchange[Q, A]) (unsent bool) {
 	return true
 }
 
+// recall takes back a request if nothing has left on the pipe so far, as when its
+// node cannot be reached. notified says that done is called all the same.
+func (p *pipe[Q, A]) recall(x *exchange[Q, A]) (unsent, notified bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.mu.lastTag > 0 || p.mu.err != nil {
+		return p.mu.lastTag == 0, true
+	}
+	*x = exchange[Q, A]{dropped: true}
+	return true, false
+}
+
 // take waits for requests and moves one message's worth to pending. A batch may
 // be empty; nil is the end.
 func (p *pipe[Q, A]) take() []Q {

@@ -44,6 +44,7 @@ func (c *Client) query(ctx context.Context, shard uint64, queries []*keelstatepb
 		return nil, e
 	}
 	var others foreign
+	var why *Error
 	for n := 0; ; n++ {
 		res, node, e := c.queryOnce(ctx, shard, queries, size)
 		if e == nil {
@@ -57,6 +58,9 @@ func (c *Client) query(ctx context.Context, shard uint64, queries []*keelstatepb
 		if e.Code == codeIdentity {
 			again = !others.everywhere(c, shard, node, e)
 		}
+		if why = rootCause(why, e); ctx.Err() != nil && again {
+			e = expired(ctx.Err(), why)
+		}
 		if ctx.Err() != nil || !again {
 			c.noteIncarnation(e)
 			return nil, e
@@ -68,9 +72,7 @@ func (c *Client) query(ctx context.Context, shard uint64, queries []*keelstatepb
 			wait = max(wait, c.budget.take())
 		}
 		if !pause(ctx, wait) {
-			late := deadlineError(fmt.Errorf("%w: %w", ctx.Err(), e), OutcomeNotApplied)
-			late.Shard, late.Hint = shard, e.Error()
-			return nil, late
+			return nil, expired(ctx.Err(), why)
 		}
 	}
 }
@@ -129,18 +131,18 @@ func (c *Client) queryOnce(ctx context.Context, shard uint64, queries []*keelsta
 	}
 	pipe := n.reads()
 	if err := pipe.enqueue(x); err != nil {
-		return nil, r.node, fromStatus(err)
+		return nil, r.node, fromNode(r.address, err)
 	}
 	attempt, cancel := context.WithTimeout(ctx, c.opts.attemptTimeout)
 	defer cancel()
 	select {
 	case <-attempt.Done():
 		pipe.drop(x)
-		return nil, r.node, deadlineError(attempt.Err(), OutcomeNotApplied)
+		return nil, r.node, deadlineError(attempt.Err(), OutcomeNotApplied).at(r.address)
 	case o := <-answer:
 		switch {
 		case o.err != nil:
-			e := fromStatus(o.err)
+			e := fromNode(r.address, o.err)
 			e.stream = true
 			return nil, r.node, e
 		case o.res.GetError() != nil:

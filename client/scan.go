@@ -46,9 +46,10 @@ func (c *Client) scanShard(ctx context.Context, req *keelstatepb.ScanRequest) it
 		last := false // a page without a cursor came: nothing follows it
 		begun := false
 		var others foreign
+		var why *Error
 		for n := 0; ; n++ {
 			node, more, e := c.scanOnce(ctx, req, begun, func(p *keelstatepb.ScanPage) bool {
-				n, begun = 0, true
+				n, begun, why = 0, true, nil
 				req.Cursor = p.GetCursor()
 				last = len(req.Cursor) == 0
 				for i, it := range p.GetItems() {
@@ -70,6 +71,9 @@ func (c *Client) scanShard(ctx context.Context, req *keelstatepb.ScanRequest) it
 			}
 			e.Shard, e.Outcome = req.Shard, OutcomeNotApplied
 			again := readAgain(e) || e.Code == codeIdentity && !others.everywhere(c, req.Shard, node, e)
+			if why = rootCause(why, e); ctx.Err() != nil && again {
+				e = expired(ctx.Err(), why)
+			}
 			if ctx.Err() != nil || !again {
 				c.noteIncarnation(e)
 				yield(nil, e)
@@ -82,7 +86,7 @@ func (c *Client) scanShard(ctx context.Context, req *keelstatepb.ScanRequest) it
 				wait = max(wait, c.budget.take())
 			}
 			if !pause(ctx, wait) {
-				yield(nil, deadlineError(ctx.Err(), OutcomeNotApplied))
+				yield(nil, expired(ctx.Err(), why))
 				return
 			}
 		}
@@ -129,9 +133,9 @@ func (c *Client) scanOnce(ctx context.Context, req *keelstatepb.ScanRequest, beg
 		return r.node, true, nil
 	}
 	if context.Cause(ctx) == context.DeadlineExceeded {
-		return r.node, true, deadlineError(context.DeadlineExceeded, OutcomeNotApplied)
+		return r.node, true, deadlineError(context.DeadlineExceeded, OutcomeNotApplied).at(r.address)
 	}
-	return r.node, true, fromStatus(err)
+	return r.node, true, fromNode(r.address, err)
 }
 
 // ScanOptions restrict a scan of a state. The zero value is all of it.

@@ -85,7 +85,7 @@ func (c *Client) learn(raw *keelstatepb.Topology) error {
 		return e
 	}
 	if t.table == nil {
-		e := newError(ErrNotReady, OutcomeNotApplied, "the cluster is being founded")
+		e := newError(ErrNotReady, OutcomeNotApplied, "the cluster is being initialized")
 		if asked := c.mu.lastErr; asked == nil || asError(asked).Code != e.Code { // an older one may name the phase
 			c.mu.lastErr = e
 		}
@@ -119,11 +119,12 @@ func (c *Client) follow() {
 	failures := 0
 	for i := 0; c.ctx.Err() == nil; i++ {
 		candidates := c.candidates()
-		got, err := c.watch(candidates[i%len(candidates)])
+		address := candidates[i%len(candidates)]
+		got, err := c.watch(address)
 		if got {
 			failures = 0
 		}
-		c.note(err)
+		c.note(address, err)
 		if failures >= len(candidates)-1 {
 			pause(c.ctx, c.opts.backoff(failures-len(candidates)+1))
 		}

@@ -37,6 +37,7 @@ type part struct {
 	bytes   int
 	write   *write
 	lane    *lane
+	sending context.Context // bounds the attempts of a write without a session
 }
 
 // begin routes a batch, numbers its parts and sends them; it waits only for
@@ -148,10 +149,11 @@ func (c *Client) cut(b *Batch) ([]*part, error) {
 		return nil, invalid("batch", fmt.Sprintf("it is atomic but its keys belong to %d shards; keys of one key group always share a shard", len(parts)))
 	}
 	for _, p := range parts {
-		if p.bytes > maxRequestBytes || proto.Size(p.content) > maxMessageBytes-maxBatchBytes {
-			e := newError(ErrTooLarge, OutcomeNotApplied, fmt.Sprintf("%d bytes for one shard, at most %d", p.bytes, maxRequestBytes))
-			e.Field = "batch"
-			return nil, e
+		if p.bytes > maxRequestBytes {
+			return nil, tooLarge("batch", fmt.Sprintf("%d bytes of keys and values for one shard, at most %d", p.bytes, maxRequestBytes))
+		}
+		if size, most := proto.Size(p.content), maxMessageBytes-maxBatchBytes; size > most {
+			return nil, tooLarge("batch", fmt.Sprintf("the encoded request for one shard has %d bytes, at most %d; use fewer mutations", size, most))
 		}
 	}
 	return parts, nil
@@ -175,6 +177,7 @@ func (c *Client) beginBare(ctx context.Context, p *part) {
 		return
 	}
 	w := p.write
+	p.sending = ctx
 	if !c.start() {
 		w.err = newError(ErrClosed, OutcomeNotApplied, "")
 		c.bytes.Release(int64(w.size))
@@ -192,6 +195,7 @@ func (c *Client) beginBare(ctx context.Context, p *part) {
 
 func (c *Client) bare(ctx context.Context, p *part) (*keelstatepb.WriteResult, *Error) {
 	var others foreign
+	var why *Error
 	for n := 0; ; n++ {
 		res, node, e := c.bareOnce(ctx, p)
 		if e == nil {
@@ -199,6 +203,10 @@ func (c *Client) bare(ctx context.Context, p *part) (*keelstatepb.WriteResult, *
 			return res, nil
 		}
 		e.Shard = p.shard
+		if e.Code == codeDeadline {
+			e.because(why)
+		}
+		why = rootCause(why, e)
 		if e.Code == codeIdentity && !others.everywhere(c, p.shard, node, e) {
 			e.Retryable = true
 		}
@@ -213,7 +221,7 @@ func (c *Client) bare(ctx context.Context, p *part) (*keelstatepb.WriteResult, *
 			wait = max(wait, c.budget.take())
 		}
 		if !pause(ctx, wait) {
-			return nil, e
+			return nil, why
 		}
 	}
 }
@@ -243,21 +251,21 @@ func (c *Client) bareOnce(ctx context.Context, p *part) (*keelstatepb.WriteResul
 	}}
 	pipe := n.writes()
 	if err := pipe.enqueue(x); err != nil {
-		e := fromStatus(err)
+		e := fromNode(r.address, err)
 		e.Outcome = OutcomeNotApplied
 		return nil, r.node, e
 	}
 	select {
 	case <-ctx.Done():
-		if pipe.drop(x) {
-			return nil, r.node, deadlineError(ctx.Err(), OutcomeNotApplied)
+		if unsent, _ := pipe.recall(x); unsent || pipe.drop(x) {
+			return nil, r.node, deadlineError(ctx.Err(), OutcomeNotApplied).at(r.address)
 		}
-		return nil, r.node, deadlineError(ctx.Err(), OutcomeUnknown)
+		return nil, r.node, deadlineError(ctx.Err(), OutcomeUnknown).at(r.address)
 	case o := <-answer:
 		c.sawBarrier(o.res.GetToken().GetBarrier())
 		switch {
 		case o.err != nil:
-			e := streamError(o.err, o.sent)
+			e := streamError(r.address, o.err, o.sent)
 			e.Retryable = e.Retryable || !o.sent
 			return nil, r.node, e
 		case o.res.GetError() != nil:
@@ -270,8 +278,8 @@ func (c *Client) bareOnce(ctx context.Context, p *part) (*keelstatepb.WriteResul
 // streamError reads the failure of a stream for one request on it. The status
 // of a stream speaks of the stream: whatever it says, a request that may have
 // left before it may have been applied.
-func streamError(err error, sent bool) *Error {
-	e := fromStatus(err)
+func streamError(address string, err error, sent bool) *Error {
+	e := fromNode(address, err)
 	e.Outcome = OutcomeNotApplied
 	if sent && e.Code != codeIdentity { // another cluster's node refuses the stream before it reads from it
 		e.Outcome = OutcomeUnknown
@@ -306,7 +314,10 @@ func (c *Client) wait(ctx context.Context, p *part) *Error {
 	case <-p.write.done:
 		return p.write.err
 	case <-ctx.Done():
-		if p.lane != nil && p.lane.withdraw(p.write, deadlineError(ctx.Err(), OutcomeNotApplied)) {
+		if p.lane != nil {
+			return p.lane.withdraw(p.write, ctx.Err())
+		}
+		if p.sending != nil && p.sending.Err() != nil { // its sender stops too, and knows the outcome
 			<-p.write.done
 			return p.write.err
 		}

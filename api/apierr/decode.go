@@ -130,6 +130,10 @@ func fromTransport(st *status.Status) error {
 		return &remote{text: text, is: []error{base.ErrOutcomeUnknown, context.Canceled}}
 	case codes.Unimplemented:
 		return &remote{text: text, is: []error{base.ErrUnsupported}}
+	case codes.PermissionDenied: // of a proxy in front of the node
+		return &remote{text: text, is: []error{&base.Sentinel{Reason: "permission_denied", Outcome: base.OutcomeUnknown}, base.ErrInternal}}
+	case codes.Unauthenticated:
+		return &remote{text: text, is: []error{&base.Sentinel{Reason: "unauthenticated", Outcome: base.OutcomeUnknown}, base.ErrInternal}}
 	case codes.ResourceExhausted:
 		// A message over a limit of the transport. Which of the two messages it
 		// was cannot be told, so the request may have been applied.

@@ -16,19 +16,28 @@ var rewrite = flag.Bool("rewrite", false, "rewrite generated documents")
 
 const docsHead = `# Errors
 
-Every failed call carries a gRPC status with one ` + "`keelstate.v1.ErrorDetail`" + `: a stable
-reason, what is known about the effect of the request, and what to do. Results of
-streams carry the same detail without a status. Reasons are stable; texts are not.
+A failed call returns a gRPC status with one ` + "`keelstate.v1.ErrorDetail`" + `. The detail has a
+reason, an outcome and a hint on what to do. A failed result in a stream has the same detail
+without a status. Reasons are stable; message texts may change.
 
-**Outcome.** *not applied*: the request had no effect and never will have. *applied*:
-it took effect, and only what came after it failed. *unknown*: it may have taken effect,
-or may still do. A reader of a detail without an outcome, or of a status without a detail
-(an error of the transport), must take the outcome as unknown.
+## Outcomes
 
-**Retry.** *yes*: the same request may succeed later without a change by the caller. A
-write whose outcome is unknown may be sent again only under the same session and number.
+| outcome | meaning |
+|---|---|
+| not applied | The request had no effect and never will. |
+| applied | The request took effect. Only a later step failed. |
+| unknown | The request may have taken effect, or may still do so. |
 
-The outcome in the detail wins over this table: a newer server may know better.
+Treat a detail without an outcome, or a status without a detail (a transport error), as
+unknown. The Go client reports "not applied" if it knows that the request never left.
+It reports a proxy's refusal as ` + "`permission_denied` or `unauthenticated`" + `.
+
+## Reasons
+
+"Retry: yes" means that the same request may succeed later. Resend a write with an unknown
+outcome only under the same session and request number. If the outcome in a detail differs
+from this table, trust the detail.
+
 This file is generated: ` + "`go test ./api/apierr -run TestErrorsPage -rewrite`" + `.
 
 | reason | meaning | outcome | retry | gRPC code |
