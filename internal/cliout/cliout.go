@@ -228,6 +228,7 @@ func Encoded(format string, v any) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	b = escapeJSON(b)
 	switch format {
 	case "yaml":
 		b, err = jsonToYAML(b)
@@ -346,10 +347,7 @@ func text(v any) string {
 	case nil:
 		return "-"
 	case string:
-		if x == "" {
-			return `""`
-		}
-		return x
+		return cell(x)
 	case []string:
 		return joined(x, ",")
 	case Phrases:
@@ -362,16 +360,16 @@ func text(v any) string {
 		slices.Sort(parts)
 		return joined(parts, ", ")
 	case json.RawMessage:
-		return string(x)
+		return jsonCell(x)
 	case []Record:
 		return fmt.Sprintf("%d", len(x))
 	}
-	return fmt.Sprint(v)
+	return Escape(fmt.Sprint(v))
 }
 
 func joined(parts []string, by string) string {
 	if len(parts) == 0 {
 		return "-"
 	}
-	return strings.Join(parts, by)
+	return Escape(strings.Join(parts, by))
 }
