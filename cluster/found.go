@@ -37,8 +37,11 @@ func beforeDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
 func (n *Node) Init(ctx context.Context, spec FoundSpec) (*FoundReply, error) {
 	early, cancel := beforeDeadline(ctx)
 	defer cancel()
+	member := n.Identity().Cluster != ""
 	reply, err := n.initUntil(early, spec)
 	if err == nil {
+		// What this call began may have been recorded by resumeFounding first.
+		reply.Resumed = reply.Resumed && member
 		n.addProgress(ctx, reply)
 	}
 	return reply, err

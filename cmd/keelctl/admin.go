@@ -25,7 +25,7 @@ const statusPause = 200 * time.Millisecond
 var slowCall = keel.AttemptTimeout(0)
 
 func (a *app) clusterCommand() *cobra.Command {
-	c := &cobra.Command{Use: "cluster", Short: "Found and inspect the cluster", Example: "  keelctl cluster status"}
+	c := &cobra.Command{Use: "cluster", Short: "Initialize and inspect the cluster", Example: "  keelctl cluster status"}
 	c.AddCommand(a.clusterInit(), a.clusterStatus())
 	return c
 }
@@ -78,7 +78,7 @@ func (a *app) status(ctx context.Context, untilHealthy bool) error {
 		switch {
 		case err == nil:
 			last = resp
-		case !untilHealthy, last == nil && ctx.Err() != nil:
+		case !untilHealthy, exitCode(err) == exitUsage, last == nil && ctx.Err() != nil:
 			return err
 		}
 		if err == nil && healthy(resp) || !untilHealthy || ctx.Err() != nil {
@@ -269,7 +269,7 @@ func (a *app) shardTransfer() *cobra.Command {
 			return a.printDone("Transfer", record{{Name: "shard", Value: id}, {Name: "leader", Value: resp.GetLeader()}})
 		},
 	}
-	c.Flags().StringVar(&to, "to", "", "the node that is to lead")
+	c.Flags().StringVar(&to, "to", "", "the node that becomes the leader")
 	a.completeFlag(c, "to", a.completeReplicas)
 	return c
 }

@@ -36,7 +36,7 @@ func (a *app) savepointCommand() *cobra.Command {
 	create.Short = "Make a savepoint of the whole cluster; exit 1 if it fails, 6 if it is not done in time"
 	create.Long = `create makes a savepoint, as keelctl checkpoint create --savepoint does, and follows it
 until it has completed. It is uploaded as a whole into a folder of the cluster's object
-store that may be copied elsewhere, and is kept, uncounted, until it is deleted with
+store that may be copied elsewhere, and is exempt from retention until it is deleted with
 keelctl checkpoint delete NUMBER --savepoint, or you delete the folder. Its number is
 one of the checkpoints': show, verify and rollback take it.`
 	create.Example = "  keelctl savepoint create\n  keelctl savepoint create -o json --columns number,uri"
@@ -50,11 +50,11 @@ func (a *app) checkpointCreate() *cobra.Command {
 	c.Short = "Make a checkpoint of the whole cluster; exit 1 if it fails, 6 if it is not done in time"
 	c.Long = `create makes a checkpoint and follows it until it has completed. It holds every write
 that was acknowledged before the command, and none that is sent after its end. What
-was uploaded for earlier checkpoints is not uploaded again. Ending the command does
-not end the checkpoint.
+was uploaded for earlier checkpoints is not uploaded again. If another checkpoint is
+running, create waits for it first. Interrupting the command does not stop the checkpoint.
 
 A savepoint (--savepoint) is yours: it is uploaded as a whole into a folder that may
-be copied elsewhere, and is kept, uncounted, until it is deleted with --savepoint or
+be copied elsewhere, and is exempt from retention until it is deleted with --savepoint or
 you delete the folder.`
 	c.Example = "  keelctl checkpoint create --savepoint\n  keelctl checkpoint create\n  keelctl checkpoint create --start-only -o json --columns number"
 	c.Flags().BoolVar(&savepoint, "savepoint", false, "make a savepoint: self-contained, and kept until you delete it")
@@ -76,7 +76,7 @@ func (a *app) checkpointCreation(savepoint func() bool) *cobra.Command {
 			return a.createCheckpoint(cmd.Context(), &keelstatepb.CreateCheckpointRequest{Savepoint: savepoint()}, start, first)
 		},
 	}
-	c.Flags().BoolVar(&start, "start-only", false, "return as soon as the checkpoint is announced")
+	c.Flags().BoolVar(&start, "start-only", false, "return as soon as the checkpoint has started")
 	c.Flags().DurationVar(&wait, "wait", 0, "the longest time to wait, 0 for as long as it takes or a --timeout that is given")
 	return c
 }
@@ -85,7 +85,7 @@ func (a *app) createCheckpoint(ctx context.Context, req *keelstatepb.CreateCheck
 	ctx, cancel := a.bounded(ctx)
 	defer cancel()
 	var last *keelstatepb.Checkpoint
-	err := a.call(ctx, false, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+	err := a.longCall(ctx, false, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		ctx, stop := context.WithCancel(ctx)
 		defer stop() // the checkpoint goes on, and is followed by its number
 		stream, err := keelstatepb.NewCheckpointsClient(conn).CreateCheckpoint(ctx, req)
@@ -93,7 +93,7 @@ func (a *app) createCheckpoint(ctx context.Context, req *keelstatepb.CreateCheck
 			last, err = stream.Recv()
 		}
 		return err
-	}, slowCall)
+	})
 	if err != nil {
 		return err
 	}
@@ -119,7 +119,7 @@ func (a *app) followCheckpoint(ctx context.Context, first *keelstatepb.Checkpoin
 	}
 	switch {
 	case !last.GetEnded():
-		return &unhealthy{fmt.Sprintf("checkpoint %d goes on; follow it with: keelctl checkpoint show %d", last.GetNumber(), last.GetNumber())}
+		return &unhealthy{fmt.Sprintf("checkpoint %d continues; follow it with: keelctl checkpoint show %d", last.GetNumber(), last.GetNumber())}
 	case last.GetPhase() != phaseCompleted:
 		return keel.NewError(keel.ErrCheckpoint, keel.OutcomeNotApplied, fmt.Sprintf("checkpoint %d", last.GetNumber()), last.GetError())
 	}
@@ -182,7 +182,7 @@ func (a *app) checkpointList() *cobra.Command {
 
 func (a *app) checkpointShow() *cobra.Command {
 	return &cobra.Command{
-		Use: "show NUMBER", Short: "Show one checkpoint, with the place of the cut in each shard", Args: cobra.ExactArgs(1),
+		Use: "show NUMBER", Short: "Show one checkpoint, with its position in each shard", Args: cobra.ExactArgs(1),
 		Example:           "  keelctl checkpoint show 3\n  keelctl checkpoint show 3 -o json --columns uri,shards",
 		ValidArgsFunction: a.completeCheckpoints,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -220,7 +220,7 @@ func (a *app) checkpointVerify() *cobra.Command {
 			return a.verifyCheckpoint(ctx, number, quick)
 		},
 	}
-	c.Flags().BoolVar(&quick, "quick", false, "only look whether every object is there with its size")
+	c.Flags().BoolVar(&quick, "quick", false, "only check that every object exists and has the right size")
 	return c
 }
 
@@ -230,7 +230,7 @@ const proseEvery = 10 * time.Second
 func (a *app) verifyCheckpoint(ctx context.Context, number uint64, quick bool) error {
 	var last *keelstatepb.VerifyCheckpointProgress
 	said := time.Now()
-	err := a.call(ctx, true, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+	err := a.longCall(ctx, true, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		stream, err := keelstatepb.NewCheckpointsClient(conn).VerifyCheckpoint(ctx, &keelstatepb.VerifyCheckpointRequest{Number: number, Quick: quick})
 		if err != nil {
 			return err
@@ -248,7 +248,7 @@ func (a *app) verifyCheckpoint(ctx context.Context, number uint64, quick bool) e
 				said = time.Now()
 			}
 		}
-	}, slowCall)
+	})
 	if err != nil {
 		return err
 	}

@@ -30,7 +30,7 @@ func (a *app) valueCommand() *cobra.Command {
 	var ifVersion uint64
 	return group("value", "Read and write Value states",
 		a.dataCommand(verb{use: "get KEYSPACE NAME --key K", short: "Print the value; exit 3 if there is none", kinds: kinds,
-			example: "  keelctl value get flights last --key ATL\n  keelctl value get flights last --key ATL --namespace \"\" -o json",
+			example: "  keelctl value get flights last --key ATL\n  keelctl value get flights last --key ATL --namespace \"\" -o json\n  keelctl value get flights last --key ATL -o raw",
 			run: func(ctx context.Context, t *target, _ []string) error {
 				v, err := t.openValue(ctx)
 				if err != nil {
@@ -40,13 +40,13 @@ func (a *app) valueCommand() *cobra.Command {
 				return printItem(t, it, err)
 			}}),
 		a.dataCommand(verb{use: "set KEYSPACE NAME VALUE --key K", short: "Set the value", kinds: kinds, min: 1, max: 1,
-			example: "  keelctl value set flights last hello --key ATL\n  keelctl value set flights n --key ATL -- -5",
+			example: "  keelctl value set flights last hello --key ATL\n  keelctl value set flights n --key ATL -- -5\n  keelctl value set flights last --key ATL --value-file last.json",
 			run: func(ctx context.Context, t *target, args []string) error {
 				v, err := t.openValue(ctx)
 				if err != nil {
 					return err
 				}
-				x, err := t.parse("VALUE", t.decl.ValueType, args[0])
+				x, err := t.value(args)
 				if err != nil {
 					return err
 				}
@@ -66,7 +66,7 @@ func (a *app) valueCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				x, err := t.parse("VALUE", t.decl.ValueType, args[0])
+				x, err := t.value(args)
 				if err != nil {
 					return err
 				}
@@ -114,6 +114,9 @@ func printItem(t *target, it keel.Item[any], err error) error {
 	if t.decl.Kind == keel.KindAggregating {
 		typ = keel.ResultType(t.decl.Function, typ)
 	}
+	if t.app.output == rawFormat {
+		return t.printRaw(typ, it.Value, "")
+	}
 	return t.app.printOne("Value", record{{Name: "value", Value: t.show(typ, it.Value)}, {Name: "null", Value: it.Null, Wide: !it.Null},
 		{Name: "version", Value: it.Version, Wide: true}, {Name: "token", Value: it.Token.String(), Wide: true}})
 }
@@ -135,7 +138,7 @@ func (a *app) listCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				xs, err := t.parseAll("VALUE", t.decl.ValueType, args)
+				xs, err := t.values(args)
 				if err != nil {
 					return err
 				}
@@ -150,16 +153,16 @@ func (a *app) listCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				out := t.app.list("Element", "value")
+				out := t.valueList("Element", "value")
 				for v, err := range l.All(ctx, t.key) {
 					if err != nil {
 						return err
 					}
-					if err := out.Add(record{{Name: "value", Value: t.show(t.decl.ValueType, v)}}); err != nil {
+					if err := out.add(v, record{{Name: "value", Value: t.show(t.decl.ValueType, v)}}); err != nil {
 						return err
 					}
 				}
-				return out.End()
+				return out.end()
 			}}),
 		change("add KEYSPACE NAME VALUE --key K", "Append one element", "  keelctl list add flights late DL123 --key ATL", 1, 1,
 			func(ctx context.Context, t *target, l *keel.List[any], xs []any) (keel.Token, error) {
@@ -191,7 +194,7 @@ func (t *target) openMap(ctx context.Context) (*keel.Map[any, any], error) {
 // mapVerb is a verb on a map; under userKey the flag's value is parsed.
 func (a *app) mapVerb(use, short, example string, min, max int, userKey bool, flags func(*cobra.Command),
 	do func(context.Context, *target, *keel.Map[any, any], any, []string) error) *cobra.Command {
-	return a.dataCommand(verb{use: use, short: short, example: example, kinds: []keel.Kind{keel.KindMap}, min: min, max: max, userKey: userKey, flags: flags,
+	return a.dataCommand(verb{use: use, short: short, example: example, kinds: []keel.Kind{keel.KindMap}, min: min, max: max, userKey: userKey, pairs: !userKey, flags: flags,
 		run: func(ctx context.Context, t *target, args []string) error {
 			m, err := t.openMap(ctx)
 			if err != nil {
@@ -222,13 +225,13 @@ func (a *app) mapCommand() *cobra.Command {
 		a.mapVerb("put KEYSPACE NAME [VALUE] --key K --user-key U", "Put an entry",
 			"  keelctl map put flights routes 17 --key ATL --user-key JFK\n  keelctl map put flights routes --null --key ATL --user-key JFK", 0, 1, true, nullFlag,
 			func(ctx context.Context, t *target, m *keel.Map[any, any], uk any, args []string) error {
-				if null != (len(args) == 0) {
-					return usage(fmt.Errorf("give either VALUE or --null"))
+				if null != (len(args) == 0 && !t.given("value-file")) {
+					return usage(fmt.Errorf("give either VALUE or --null or --value-file"))
 				}
 				if null {
 					return t.written(m.PutNull(ctx, t.key, uk))
 				}
-				v, err := t.parse("VALUE", t.decl.ValueType, args[0])
+				v, err := t.value(args)
 				if err != nil {
 					return err
 				}
@@ -248,7 +251,7 @@ func (a *app) mapCommand() *cobra.Command {
 			func(ctx context.Context, t *target, m *keel.Map[any, any], uk any, _ []string) error {
 				return t.written(m.Remove(ctx, t.key, uk))
 			}),
-		a.mapVerb("contains KEYSPACE NAME --key K --user-key U", "Say whether an entry is present, be it null",
+		a.mapVerb("contains KEYSPACE NAME --key K --user-key U", "Say whether an entry is present, even if it is null",
 			"  keelctl map contains flights routes --key ATL --user-key JFK", 0, 0, true, nil,
 			func(ctx context.Context, t *target, m *keel.Map[any, any], uk any, _ []string) error {
 				yes, err := m.Contains(ctx, t.key, uk)
@@ -305,7 +308,7 @@ func (a *app) mapWalk(name, short string, keys, values bool) *cobra.Command {
 			if values {
 				columns = append(columns, "value")
 			}
-			out := a.list("Entry", columns...)
+			out := t.valueList("Entry", columns...)
 			for e, err := range m.Entries(ctx, t.key) {
 				if err != nil {
 					return err
@@ -318,10 +321,10 @@ func (a *app) mapWalk(name, short string, keys, values bool) *cobra.Command {
 					r = append(r, field{Name: "value", Value: t.show(t.decl.ValueType, e.Value)},
 						field{Name: "null", Value: e.Null, Wide: true}, field{Name: "version", Value: e.Version, Wide: true})
 				}
-				if err := out.Add(r); err != nil {
+				if err := out.add(e.Value, r); err != nil {
 					return err
 				}
 			}
-			return out.End()
+			return out.end()
 		})
 }

@@ -1,4 +1,4 @@
-// Command keelctl is the command line of Keelstate: it founds, inspects and
+// Command keelctl is the command line of Keelstate: it initializes, inspects and
 // operates a cluster, and reads and writes its keyed state.
 //
 // It must not know: the servers' packages. It is a caller of package keel and

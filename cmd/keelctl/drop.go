@@ -29,7 +29,7 @@ func (a *app) stateDrop() *cobra.Command {
 		Use: "drop KEYSPACE NAME --yes", Short: "Drop a state and all that it holds", Args: cobra.ExactArgs(2),
 		Long: `drop says what it will take away, asks for the name of the state on a terminal, and
 drops it. The state is gone at once, and its space is given back in the background.
-Nothing brings it back.`,
+To get the data back, restore an earlier checkpoint into a new cluster.`,
 		Example:           "  keelctl state drop flights last --dry-run\n  keelctl state drop flights last --yes",
 		ValidArgsFunction: a.completeStates,
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -176,7 +176,7 @@ func (a *app) fail(cmd *cobra.Command, err error) int {
 			return f.ExitCode
 		}
 	}
-	fmt.Fprintf(a.stderr, "error: %s\n", err)
+	fmt.Fprintf(a.stderr, "error: %s\n", cliout.Escape(err.Error()))
 	if f.ExitCode == exitUsage && cmd != nil {
 		fmt.Fprintf(a.stderr, "see: %s --help\n", cmd.CommandPath())
 	}

@@ -63,7 +63,7 @@ func (a *app) foldVerbs(kind keel.Kind, name string) []*cobra.Command {
 				if err != nil {
 					return err
 				}
-				xs, err := t.parseAll("VALUE", t.decl.ValueType, args)
+				xs, err := t.values(args)
 				if err != nil {
 					return err
 				}
@@ -155,7 +155,7 @@ func (t *target) scanOptions(limit uint64) keel.ScanOptions {
 
 func (a *app) keysCommand() *cobra.Command {
 	var limit uint64
-	return a.dataCommand(verb{use: "keys KEYSPACE NAME", short: "List the keys of a state", keyless: true,
+	return a.dataCommand(verb{use: "keys KEYSPACE NAME", short: "List the keys of a state, in all namespaces or in one", keyless: true,
 		example: "  keelctl keys flights last\n  keelctl keys flights last --limit 10 -o jsonl",
 		flags: func(c *cobra.Command) {
 			c.Flags().Uint64Var(&limit, "limit", 0, "the largest number of keys, 0 for all")
@@ -185,7 +185,7 @@ func (t *target) keyRecord(k keel.KeyItem) record {
 
 func (a *app) scanCommand() *cobra.Command {
 	var limit uint64
-	return a.dataCommand(verb{use: "scan KEYSPACE NAME", short: "Print all that a state holds", keyless: true,
+	return a.dataCommand(verb{use: "scan KEYSPACE NAME", short: "Print the content of a state, in all namespaces or in one", keyless: true,
 		example: "  keelctl scan flights routes\n  keelctl scan flights routes --namespace \"\" --limit 10 -o jsonl",
 		flags: func(c *cobra.Command) {
 			c.Flags().Uint64Var(&limit, "limit", 0, "the largest number of items, 0 for all")

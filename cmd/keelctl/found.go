@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
@@ -21,24 +22,30 @@ func (a *app) clusterInit() *cobra.Command {
 	var wait time.Duration
 	c := &cobra.Command{
 		Use:   "init --nodes ID=RAFT-ADDRESS,...",
-		Short: "Found the cluster of exactly these nodes",
-		Long: `init founds the cluster on the node called and admits exactly the nodes listed.
-The same init again resumes or shows the founding; another list is refused.
+		Short: "Initialize a cluster of exactly these nodes",
+		Long: `init initializes a cluster of exactly the listed nodes. Call any one of them.
+Repeating the same init resumes or shows the initialization; another list is refused.
 
-With --restore the cluster begins with a checkpoint that lies in the object store of
-the nodes, of whatever cluster and size. Every object of it is looked at before
-anything is done. The number of key groups is the checkpoint's. The checkpoint stays
-as it is, and is needed until the cluster is founded; with --claim the new cluster
-deletes it later. Claim only what no living cluster makes further checkpoints from.`,
+With --restore the cluster starts from a checkpoint in the nodes' object store, taken
+by a cluster of any size. All its objects are checked first. The number of key groups
+is the checkpoint's. The checkpoint is not changed, and is needed until the cluster is
+initialized; with --claim the new cluster deletes it later. Do not claim a checkpoint
+of a cluster that is still running.`,
 		Example: `  keelctl cluster init --nodes n1=127.0.0.1:7411,n2=127.0.0.1:7412,n3=127.0.0.1:7413
   keelctl cluster init --nodes n1=10.0.0.1:7411 --shards 4 --wait=2m -o json
   keelctl cluster init --nodes n1=10.0.0.1:7411 --restore s3://bucket/keel/5c0e.../checkpoints/0000000007 --dry-run`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			for _, n := range nodes {
-				id, address, ok := strings.Cut(n, "=")
+				id, address, ok := strings.Cut(strings.TrimSpace(n), "=")
 				if !ok || id == "" || address == "" {
 					return usage(fmt.Errorf("--nodes: %q is not ID=RAFT-ADDRESS", n))
+				}
+				if len(id) > 63 || strings.ContainsAny(id, "/ \t\n") || !utf8.ValidString(id) {
+					return usage(fmt.Errorf("--nodes: %q is not a node id; use 1 to 63 characters without '/', ',', '=' or spaces", id))
+				}
+				if err := keel.CheckAddress("--nodes", address); err != nil {
+					return err
 				}
 				req.Nodes = append(req.Nodes, &keelstatepb.InitNode{Id: id, RaftAddress: address})
 			}
@@ -46,9 +53,12 @@ deletes it later. Claim only what no living cluster makes further checkpoints fr
 				return usage(fmt.Errorf("--nodes: list every node as ID=RAFT-ADDRESS"))
 			}
 			if cmd.Flags().Changed("restore") && req.GetRestore() == "" {
-				return usage(fmt.Errorf("--restore: name the checkpoint; to found an empty cluster, leave it out"))
+				return usage(fmt.Errorf("--restore: name the checkpoint; to initialize an empty cluster, leave it out"))
 			}
 			a.boundBy(cmd, wait)
+			if cmd.Flags().Changed("wait") { // the nodes may still be starting
+				a.startTimeout = a.timeout
+			}
 			if req.GetDryRun() {
 				return a.planInit(cmd.Context(), &req)
 			}
@@ -57,7 +67,7 @@ deletes it later. Claim only what no living cluster makes further checkpoints fr
 	}
 	f := c.Flags()
 	f.StringSliceVar(&nodes, "nodes", nil, "every node of the cluster, ID=RAFT-ADDRESS")
-	f.Uint32Var(&req.KeyGroups, "key-groups", 0, "number of key groups for ever, 0 for 128")
+	f.Uint32Var(&req.KeyGroups, "key-groups", 0, "number of key groups, which cannot be changed later; 0 for 128")
 	f.Uint32Var(&req.Shards, "shards", 0, "number of shards, 0 for 4/3 of the nodes")
 	f.Uint32Var(&req.Replication, "replication", 0, "replicas per shard, 0 for 3 or the number of nodes")
 	f.StringVar(&req.Restore, "restore", "", "checkpoint to begin with: its uri as keelctl checkpoint show prints it, CLUSTER/NUMBER, or CLUSTER/latest")
@@ -71,6 +81,9 @@ deletes it later. Claim only what no living cluster makes further checkpoints fr
 func (a *app) planInit(ctx context.Context, req *keelstatepb.InitClusterRequest) error {
 	ctx, cancel := a.bounded(ctx)
 	defer cancel()
+	if _, err := a.uninitialized(ctx); err != nil {
+		return err
+	}
 	var p *keelstatepb.RestorePlan
 	for {
 		step, done := context.WithTimeout(ctx, longStep)
@@ -136,6 +149,7 @@ type founding struct {
 	stuck              []*keelstatepb.StuckRestore // since this command began
 	resumed            any                         // nil while no node has answered the init itself
 	asked              bool
+	fresh              bool   // the node had no cluster before this command
 	unknown            bool   // an attempt may have begun to found
 	hint               string // the newest that an error had
 }
@@ -145,6 +159,10 @@ func (a *app) initCluster(ctx context.Context, req *keelstatepb.InitClusterReque
 	defer cancel()
 	f := &founding{app: a, req: req, bar: a.bar(), began: time.Now()}
 	defer f.bar.end()
+	var err error
+	if f.fresh, err = a.uninitialized(ctx); err != nil {
+		return err
+	}
 	for {
 		err := f.ask(ctx)
 		if err != nil && (ctx.Err() == nil && !askAgain(err) || ctx.Err() != nil && f.phase == "") {
@@ -172,7 +190,10 @@ func (f *founding) ask(ctx context.Context) error {
 		return err
 	}, keel.AttemptTimeout(foundAttempt))
 	if err == nil {
-		f.cluster, f.operation, f.resumed = resp.GetClusterId(), resp.GetOperationId(), resp.GetResumed()
+		f.cluster, f.operation = resp.GetClusterId(), resp.GetOperationId()
+		if f.resumed == nil { // later attempts resume what this command began
+			f.resumed = resp.GetResumed() && !f.fresh
+		}
 		f.note(resp.GetPhase(), resp.GetProblem(), resp.GetFetches())
 		// What was found before is not looked at: it may be mended by now.
 		f.stuck = slices.DeleteFunc(resp.GetStuck(), func(s *keelstatepb.StuckRestore) bool {
@@ -183,7 +204,7 @@ func (f *founding) ask(ctx context.Context) error {
 	var e *keel.Error
 	if errors.As(err, &e) {
 		f.unknown = f.unknown || e.Outcome != keel.OutcomeNotApplied
-		if e.Hint != "" {
+		if e.Hint != "" && (f.hint == "" || !errors.Is(e, keel.ErrDeadline)) { // a timeout says the least
 			f.hint = e.Hint
 		}
 	}
@@ -204,7 +225,7 @@ func (f *founding) failed(err error) error {
 	if f.unknown {
 		out.Outcome = keel.OutcomeUnknown
 	}
-	if out.Hint == "" {
+	if out.Hint == "" || errors.Is(e, keel.ErrDeadline) {
 		out.Hint = f.hint
 	}
 	return &out
@@ -254,7 +275,7 @@ func (f *founding) look(ctx context.Context) {
 // note says on stderr what has changed.
 func (f *founding) note(phase, problem string, fetches []*keelstatepb.ShardFetch) {
 	f.phase, f.problem, f.fetches = phase, problem, fetches
-	f.bar.say(fmt.Sprintf("founding %s: %s", f.operation, f.text()))
+	f.bar.say(fmt.Sprintf("initialization %s: %s", f.operation, f.text()))
 	f.bar.draw(fetchMeter(fetches))
 }
 
@@ -276,9 +297,9 @@ func (f *founding) report() error {
 	case err != nil || f.phase == phaseDone:
 		return err
 	case f.phase == phaseFailed:
-		return &unhealthy{"the founding failed: " + f.text()}
+		return &unhealthy{"the initialization failed: " + f.text()}
 	case len(f.stuck) > 0:
 		return &unhealthy{stuckText(f.stuck[0]) + ", and the same command follows them. To restore another checkpoint, stop the nodes and begin with empty data directories"}
 	}
-	return &unhealthy{fmt.Sprintf("the founding goes on (%s); the same command waits for it, and so does: keelctl operation watch %s", f.text(), f.operation)}
+	return &unhealthy{fmt.Sprintf("the initialization continues (%s); the same command waits for it, and so does: keelctl operation watch %s", f.text(), f.operation)}
 }

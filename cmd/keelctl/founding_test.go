@@ -45,7 +45,7 @@ func TestWhileFoundingTheClusterIsNotReady(t *testing.T) {
 			t.Parallel()
 			f := failing(t, on, io.Discard, append(strings.Fields(line), "--timeout", "6s", "-o", "json")...)
 			if f.ExitCode != exitUnavailable || f.Code != "not_ready" || f.Outcome != "not applied" || !f.Retryable ||
-				!strings.Contains(f.Hint, "being founded") || !strings.Contains(f.Hint, "phase admit") || !strings.Contains(f.Hint, "n3") {
+				!strings.Contains(f.Hint, "being initialized") || !strings.Contains(f.Hint, "phase admit") || !strings.Contains(f.Hint, "n3") {
 				t.Errorf("%+v", f)
 			}
 		})
@@ -81,7 +81,7 @@ func TestInitNamesTheMissingNode(t *testing.T) {
 		if code != exitUnhealthy || f.Phase != "admit" || f.Cluster == "" || f.Operation == "" || !strings.Contains(f.Problem, "n3") {
 			t.Errorf("init at node %d: exit %d, %+v, %s", i, code, f, stderr)
 		}
-		if !strings.Contains(stderr, "founding "+f.Operation+": phase admit: node n3") {
+		if !strings.Contains(stderr, "initialization "+f.Operation+": phase admit: node n3") {
 			t.Errorf("init at node %d does not name the node on the way: %s", i, stderr)
 		}
 	}
@@ -215,7 +215,7 @@ func TestInitEndsWithARestoreThatIsStuck(t *testing.T) {
 		!strings.Contains(stderr, "object c/abc.1") || !strings.Contains(stderr, "Put the object back") {
 		t.Errorf("exit %d, %+v, %s", code, f, stderr)
 	}
-	if code, f, stderr := run(60_000); code != exitUnhealthy || len(f.Stuck) != 0 || !strings.Contains(stderr, "goes on") {
+	if code, f, stderr := run(60_000); code != exitUnhealthy || len(f.Stuck) != 0 || !strings.Contains(stderr, "continues") {
 		t.Errorf("of old: exit %d, %+v, %s", code, f, stderr)
 	}
 }

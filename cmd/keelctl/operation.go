@@ -73,7 +73,7 @@ func (a *app) operationWatch() *cobra.Command {
 		Use: "watch ID", Short: "Follow an operation until it has ended; exit 6 if it failed or is not done in time",
 		Long: `watch follows an operation, whoever started it, until it has ended: its phases and
 what it waits for go to stderr, and the operation as it is at the end to stdout.
-Ending watch does not end the operation.`,
+Interrupting watch does not stop the operation.`,
 		Args:              cobra.ExactArgs(1),
 		Example:           "  keelctl operation watch 1\n  keelctl operation watch 1 --wait 2m --quiet -o json",
 		ValidArgsFunction: a.completeOperations,
@@ -108,7 +108,7 @@ func (a *app) watch(ctx context.Context, id string, first time.Duration) error {
 	if err != nil {
 		return err
 	}
-	f := follower[*keelstatepb.Operation]{app: a, name: "operation " + id, line: progress, ended: (*keelstatepb.Operation).GetDone,
+	f := follower[*keelstatepb.Operation]{app: a, bound: first, name: "operation " + id, line: progress, ended: (*keelstatepb.Operation).GetDone,
 		meter: func(o *keelstatepb.Operation) meter { return fetchMeter(o.GetFetches()) },
 		look: func(ctx context.Context, o *keelstatepb.Operation) (*keelstatepb.Operation, error) {
 			return a.operation(ctx, id)
@@ -122,7 +122,7 @@ func (a *app) watch(ctx context.Context, id string, first time.Duration) error {
 	}
 	switch {
 	case !last.GetDone():
-		return &unhealthy{fmt.Sprintf("the operation goes on; the same command follows it: %s", progress(last))}
+		return &unhealthy{fmt.Sprintf("the operation continues; the same command follows it: %s", progress(last))}
 	case last.GetPhase() == phaseFailed:
 		return &unhealthy{progress(last)}
 	}
@@ -143,7 +143,7 @@ func progress(o *keelstatepb.Operation) string {
 
 // stuckText is what holds a restore up, and what to do about it.
 func stuckText(s *keelstatepb.StuckRestore) string {
-	return fmt.Sprintf("the restore is stuck: something of the checkpoint is %s (node %s: %s). Put the object back as it was, under the same name; the nodes go on trying",
+	return fmt.Sprintf("the restore is stuck: something of the checkpoint is %s (node %s: %s). Put the object back as it was, under the same name; the nodes keep trying",
 		s.GetFault(), s.GetNode(), s.GetDetail())
 }
 

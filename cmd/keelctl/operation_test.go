@@ -77,7 +77,7 @@ func TestWatchEndsWithTheOperation(t *testing.T) {
 		"done":   {[]*keelstatepb.Operation{step("admit", "node n3 is down"), step("admit", "node n3 is down"), nil, step("place", ""), step("done", "")}, nil, exitDone, "done", []string{"admit: node n3 is down", "place", "done"}},
 		"failed": {[]*keelstatepb.Operation{step("admit", ""), step("failed", "no disk")}, nil, exitUnhealthy, "failed", []string{"admit", "failed: no disk"}},
 		"stuck for a while": {[]*keelstatepb.Operation{stuck, step("done", "")}, nil, exitDone, "done",
-			[]string{"place: the restore is stuck: something of the checkpoint is missing (node n2: object c/abc.1). Put the object back as it was, under the same name; the nodes go on trying", "done"}},
+			[]string{"place: the restore is stuck: something of the checkpoint is missing (node n2: object c/abc.1). Put the object back as it was, under the same name; the nodes keep trying", "done"}},
 		"in no time": {[]*keelstatepb.Operation{step("admit", "node n3 is down")}, []string{"--wait", "5s"},
 			exitUnhealthy, "admit", []string{"admit: node n3 is down"}},
 		"bounded by a timeout": {[]*keelstatepb.Operation{step("admit", ""), nil}, []string{"--timeout", "5s"}, exitUnhealthy, "admit", []string{"admit"}},

@@ -13,7 +13,7 @@ import (
 )
 
 func (a *app) participantCommand() *cobra.Command {
-	c := &cobra.Command{Use: "participant", Short: "Show and forget the jobs whose positions checkpoints keep",
+	c := &cobra.Command{Use: "participant", Short: "List and remove the jobs whose positions checkpoints keep",
 		Example: "  keelctl participant list"}
 	c.AddCommand(a.participantList(), a.participantRemove())
 	return c
@@ -72,10 +72,10 @@ func participantRecord(p *keelstatepb.Participant) record {
 func (a *app) participantRemove() *cobra.Command {
 	var yes, force bool
 	c := &cobra.Command{
-		Use: "remove NAME --yes", Short: "Forget a participant whose job is gone, and keep no checkpoint for it any more", Args: cobra.ExactArgs(1),
+		Use: "remove NAME --yes", Short: "Remove a participant whose job is gone, and keep no checkpoint for it any more", Args: cobra.ExactArgs(1),
 		Long: `remove forgets a participant's name. The checkpoint that was kept for its position is
-then retained no longer than others, so that its job cannot go on from there. A name
-whose session lives is refused without --force: its job would fail at the next
+then retained no longer than others, so that its job cannot resume from there. A name
+whose session is alive is refused without --force: its job would fail at the next
 checkpoint.`,
 		Example:           "  keelctl participant remove flights --yes",
 		ValidArgsFunction: a.completeParticipants,
@@ -89,7 +89,7 @@ checkpoint.`,
 		},
 	}
 	c.Flags().BoolVar(&yes, "yes", false, "do not ask")
-	c.Flags().BoolVar(&force, "force", false, "even if its session lives")
+	c.Flags().BoolVar(&force, "force", false, "even if its session is alive")
 	return c
 }
 

@@ -22,21 +22,22 @@ type rollbackFlags struct {
 func (a *app) checkpointRollback() *cobra.Command {
 	var f rollbackFlags
 	c := &cobra.Command{
-		Use: "rollback NUMBER --yes | --dry-run, or rollback --abort", Short: "Take the live cluster back to a checkpoint; exit 1 if it is given up, 6 if it is not done in time",
+		Use: "rollback NUMBER --yes | --dry-run, or rollback --abort", Short: "Take the live cluster back to a checkpoint; exit 1 if it is aborted, 6 if it is not done in time",
 		Args: cobra.MaximumNArgs(1), Aliases: []string{"restore"},
 		Long: `rollback (or restore) takes the whole cluster back to a completed checkpoint. What was written since
 is gone; declared states, nodes and checkpoints stay. First replicas fetch what their
 shards had, beside what they serve. Then all shards stop their writes, go back, and
 open together in a new incarnation: sessions, tokens and requests of the old one are
-refused as rolled back. Reads go on until a shard goes back. A new cluster begins with a
+refused as rolled back. Reads continue until a shard goes back. A new cluster begins with a
 checkpoint by keelctl cluster init --restore.
 
 A checkpoint that may hold writes of a registered participant and has no position of it
-is refused: that job could not go on. --dry-run shows it, --force goes back nevertheless.
+is refused: that job could not resume. --dry-run shows it, --force goes back nevertheless.
 
-Until the shards stop their writes the rollback can be given up, with --abort, and is
-by itself after --give-up-after; then nothing has changed. Ending the command does not
-end the rollback; the same command follows it again.`,
+Until the shards stop their writes the rollback can be aborted with --abort, and it aborts
+itself after --give-up-after; then nothing has changed. Interrupting the command does not
+stop the rollback; follow it with keelctl operation watch. The same command joins a rollback
+that is still running, but starts a new one once that has finished.`,
 		Example:           "  keelctl checkpoint rollback 3 --dry-run\n  keelctl checkpoint rollback 3 --yes\n  keelctl checkpoint rollback --abort",
 		ValidArgsFunction: a.completeCheckpoints,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -71,7 +72,7 @@ end the rollback; the same command follows it again.`,
 	c.Flags().BoolVar(&f.yes, "yes", false, "do not ask")
 	c.Flags().BoolVar(&f.dryRun, "dry-run", false, "print what would be done, and do nothing")
 	c.Flags().BoolVar(&f.force, "force", false, "go back though a registered participant has no position in the checkpoint, and is given nothing back")
-	c.Flags().BoolVar(&f.abort, "abort", false, "give up the rollback that runs, while it can be")
+	c.Flags().BoolVar(&f.abort, "abort", false, "abort the running rollback, if the shards have not stopped their writes yet")
 	c.Flags().DurationVar(&f.wait, "wait", 0, "the longest time to wait, 0 for as long as it takes or a --timeout that is given")
 	c.Flags().DurationVar(&f.giveUp, "give-up-after", 0, "give up if the shards are not prepared by then; 0 for 30m")
 	return c
@@ -80,7 +81,7 @@ end the rollback; the same command follows it again.`,
 // startRollback sends the request and takes the first message.
 func (a *app) startRollback(ctx context.Context, req *keelstatepb.RollBackRequest) (*keelstatepb.Rollback, error) {
 	var first *keelstatepb.Rollback
-	err := a.call(ctx, req.GetDryRun(), func(ctx context.Context, conn grpc.ClientConnInterface) error {
+	err := a.longCall(ctx, req.GetDryRun(), func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		ctx, stop := context.WithCancel(ctx)
 		defer stop() // the rollback goes on, and is followed by its operation
 		stream, err := keelstatepb.NewCheckpointsClient(conn).RollBack(ctx, req)
@@ -88,7 +89,7 @@ func (a *app) startRollback(ctx context.Context, req *keelstatepb.RollBackReques
 			first, err = stream.Recv()
 		}
 		return err
-	}, slowCall)
+	})
 	return first, err
 }
 
@@ -142,7 +143,7 @@ func (a *app) rollBack(ctx context.Context, req *keelstatepb.RollBackRequest, lo
 	}
 	switch {
 	case !last.GetEnded():
-		return &unhealthy{fmt.Sprintf("the rollback goes on; follow it with: keelctl checkpoint rollback %d --yes", last.GetNumber())}
+		return &unhealthy{fmt.Sprintf("the rollback continues; follow it with: keelctl operation watch %d", last.GetOperation())}
 	case last.GetPhase() != "done":
 		return keel.NewError(keel.ErrCheckpoint, keel.OutcomeNotApplied, fmt.Sprintf("rollback to checkpoint %d", last.GetNumber()), last.GetError())
 	}

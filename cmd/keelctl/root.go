@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"errors"
@@ -55,6 +56,9 @@ type app struct {
 	settled   bool         // output is the one asked for, and valid
 	client    *keel.Client // opened by the first use
 	root      *cobra.Command
+
+	// startTimeout is --timeout as it was set; long commands then lift timeout.
+	startTimeout time.Duration
 }
 
 // run runs one command line and returns its exit code.
@@ -94,13 +98,14 @@ func (a *app) command() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "keelctl",
 		Short: "Operate a Keelstate cluster and its state",
-		Long: `keelctl founds, inspects and operates a Keelstate cluster, and reads and writes
+		Long: `keelctl initializes, inspects and operates a Keelstate cluster, and reads and writes
 its keyed state.
 
-Data goes to stdout and prose to stderr. Exit codes: 0 done, 1 failed and not
+Data goes to stdout and messages to stderr. Exit codes: 0 done, 1 failed and not
 applied, 2 usage, 3 not found, 4 refused, 5 unavailable, 6 unhealthy,
 7 permission, 8 applied or perhaps applied, 130 interrupted.`,
 		Example:           "  keelctl cluster status\n  keelctl state list -o json\n  keelctl value get flights last --key ATL",
+		Version:           binaryVersion(),
 		SilenceUsage:      true,
 		SilenceErrors:     true,
 		Args:              cobra.NoArgs,
@@ -108,11 +113,11 @@ applied, 2 usage, 3 not found, 4 refused, 5 unavailable, 6 unhealthy,
 		RunE:              func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	f := root.PersistentFlags()
-	f.StringSliceVar(&a.endpoints, "endpoints", []string{defaultEndpoint}, "addresses of nodes; one is enough (KEELSTATE_ENDPOINTS)")
-	f.DurationVar(&a.timeout, "timeout", defaultTimeout, "bound of the whole command, 0 for none (KEELSTATE_TIMEOUT)")
-	f.StringVarP(&a.output, "output", "o", "table", "table, wide, json, yaml or jsonl (KEELSTATE_OUTPUT)")
+	f.StringSliceVar(&a.endpoints, "endpoints", []string{defaultEndpoint}, "host:port of nodes; one is enough (KEELSTATE_ENDPOINTS)")
+	f.DurationVar(&a.timeout, "timeout", defaultTimeout, "time limit of the command, 0 for none; for long operations the default limits only their start (KEELSTATE_TIMEOUT)")
+	f.StringVarP(&a.output, "output", "o", "table", "table, wide, json, yaml, jsonl, or raw for values (KEELSTATE_OUTPUT)")
 	f.StringSliceVar(&a.columns, "columns", nil, "print only these columns or keys of an item")
-	f.BoolVar(&a.quiet, "quiet", false, "no prose on stderr, only errors")
+	f.BoolVar(&a.quiet, "quiet", false, "print only errors on stderr")
 	f.BoolVar(&a.noInput, "no-input", false, "never ask; without --yes a destructive command is refused")
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usage(err) })
 	root.AddCommand(a.clusterCommand(), a.nodeCommand(), a.shardCommand(), a.operationCommand(), a.checkpointCommand(), a.savepointCommand(), a.participantCommand(), a.stateCommand(),
@@ -173,14 +178,14 @@ func (a *app) settle(cmd *cobra.Command) error {
 			return usage(fmt.Errorf("%s: %w", s.env, err))
 		}
 	}
-	if !cliout.Valid(a.output) {
-		return usage(fmt.Errorf("--output: %q is none of table, wide, json, yaml, jsonl", a.output))
+	if !cliout.Valid(a.output) && a.output != rawFormat {
+		return usage(fmt.Errorf("--output: %q is none of table, wide, json, yaml, jsonl, raw", a.output))
 	}
-	a.settled = true
+	a.settled, a.startTimeout = true, a.timeout
 	if err := notNegative(cmd); err != nil || a.timeout < 0 { // the latter from the environment
 		return usage(cmp.Or(err, errors.New("--timeout: must not be negative")))
 	}
-	if err := a.checkColumns(cmd); err != nil {
+	if err := cmp.Or(a.checkRaw(cmd), a.checkColumns(cmd)); err != nil {
 		return err
 	}
 	return usage(cmd.ValidateFlagGroups())
@@ -263,7 +268,7 @@ func (a *app) call(ctx context.Context, reads bool, f func(context.Context, grpc
 // prose prints a remark unless --quiet is given.
 func (a *app) prose(format string, args ...any) {
 	if !a.quiet {
-		fmt.Fprintf(a.stderr, format+"\n", args...)
+		fmt.Fprintln(a.stderr, cliout.Escape(fmt.Sprintf(format, args...)))
 	}
 }
 
@@ -276,9 +281,8 @@ func (a *app) confirm(yes bool, what, name string) error {
 	if a.noInput || !isFile || !isTerminal(in) {
 		return usage(fmt.Errorf("%s needs --yes", what))
 	}
-	fmt.Fprintf(a.stderr, "%s. Type %s to go on: ", what, name)
-	var typed string
-	if _, err := fmt.Fscanln(in, &typed); err != nil || strings.TrimSpace(typed) != name {
+	fmt.Fprintf(a.stderr, "%s. Type %s to continue: ", cliout.Escape(what), cliout.Escape(name))
+	if typed, err := bufio.NewReader(in).ReadString('\n'); err != nil || strings.TrimSpace(typed) != name {
 		return usage(errors.New("not confirmed"))
 	}
 	return nil

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"runtime"
 	"runtime/debug"
@@ -9,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	keel "github.com/keelstate/keelstate/client"
+	"github.com/keelstate/keelstate/internal/buildinfo"
 )
 
 func (a *app) stateCommand() *cobra.Command {
@@ -108,8 +110,10 @@ func (a *app) stateList() *cobra.Command {
 	}
 }
 
-// version is set by the linker.
-var version = "devel"
+// version may be set by the linker.
+var version string
+
+func binaryVersion() string { return cmp.Or(version, buildinfo.Version()) }
 
 func (a *app) versionCommand() *cobra.Command {
 	return &cobra.Command{
@@ -123,7 +127,7 @@ func (a *app) versionCommand() *cobra.Command {
 					}
 				}
 			}
-			return a.printOne("Version", record{{Name: "version", Value: version}, {Name: "revision", Value: revision},
+			return a.printOne("Version", record{{Name: "version", Value: binaryVersion()}, {Name: "revision", Value: revision},
 				{Name: "go", Value: runtime.Version()}, {Name: "platform", Value: runtime.GOOS + "/" + runtime.GOARCH}})
 		},
 	}

@@ -15,18 +15,20 @@ import (
 
 // target is a state and, for most verbs, one key of it.
 type target struct {
-	app     *app
-	client  *keel.Client
-	decl    keel.Declaration
-	space   *keel.Keyspace
-	keyText string
-	key     any
-	inSpace bool
-	name    string // the bytes of the namespace, if inSpace
-	userKey string
-	hasUK   bool
-	hex     bool
-	given   func(flag string) bool // on the command line
+	app         *app
+	client      *keel.Client
+	decl        keel.Declaration
+	space       *keel.Keyspace
+	keyText     string
+	key         any
+	inSpace     bool
+	name        string // the bytes of the namespace, if inSpace
+	userKey     string
+	hasUK       bool
+	hex         bool
+	valueFile   string
+	fileContent []byte                 // of valueFile
+	given       func(flag string) bool // on the command line
 }
 
 // verb is one data command: KEYSPACE NAME and what follows.
@@ -35,6 +37,7 @@ type verb struct {
 	kinds               []keel.Kind
 	min, max            int // of the arguments after NAME; max < 0 is no bound
 	keyless, userKey    bool
+	pairs               bool // the arguments after NAME are not only values
 	run                 func(context.Context, *target, []string) error
 	flags               func(*cobra.Command)
 }
@@ -49,8 +52,6 @@ func (a *app) dataCommand(v verb) *cobra.Command {
 		Use: v.use, Short: v.short, Args: args, Example: v.example,
 		ValidArgsFunction: a.completeStates,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			ctx, cancel := a.bounded(cmd.Context())
-			defer cancel()
 			t.given = cmd.Flags().Changed
 			t.inSpace = t.given("namespace")
 			t.hasUK = t.given("user-key")
@@ -66,6 +67,13 @@ func (a *app) dataCommand(v verb) *cobra.Command {
 					return err
 				}
 			}
+			if t.given("value-file") { // before the timeout starts: a pipe may be slow
+				if err := t.readValueFile(cmd.Context()); err != nil {
+					return err
+				}
+			}
+			ctx, cancel := a.bounded(cmd.Context())
+			defer cancel()
 			if err := t.open(ctx, args[0], args[1], v); err != nil {
 				return err
 			}
@@ -73,7 +81,14 @@ func (a *app) dataCommand(v verb) *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&t.name, "namespace", "", `namespace; without it the void one, which is not the empty one ("")`)
+	namespaceHelp := `namespace; without it the void one, which is not the empty one ("")`
+	if v.keyless {
+		namespaceHelp = "only this namespace; without it all namespaces, including the void one"
+	}
+	f.StringVar(&t.name, "namespace", "", namespaceHelp)
+	if v.max != 0 && !v.pairs {
+		t.addValueFile(c)
+	}
 	f.BoolVar(&t.hex, "hex", false, "keys, values and namespaces, in and out, are the hexadecimal of their encodings")
 	if !v.keyless {
 		f.StringVar(&t.keyText, "key", "", "the key, as text of the keyspace's key type")
