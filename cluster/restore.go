@@ -109,15 +109,9 @@ type foundCheckpoint struct {
 // CLUSTER/latest. The store is the one of the node's configuration: a name in any
 // other is refused.
 func (n *Node) restoreKey(name string) (string, error) {
-	own := strings.TrimSuffix(n.opts.ObjectsURI, "/") + "/"
-	if n.opts.ObjectsURI != "" {
-		name = strings.TrimPrefix(name, own)
-	}
-	if strings.Contains(name, "://") {
-		return "", base.Invalid("restore", fmt.Sprintf("%.200q is not in the nodes' object store, %s; start every node with the store in which it lies, or name it as CLUSTER/NUMBER",
-			name, own))
-	}
-	return snapshot.ParseName(name)
+	ctx, cancel := context.WithTimeout(n.ctx, 5*time.Second)
+	defer cancel()
+	return snapshot.ResolveName(ctx, n.opts.Objects, n.opts.ObjectsURI, name)
 }
 
 // lookAt looks at all objects of a checkpoint, or waits for a look that runs.

@@ -41,7 +41,7 @@ func ParseObjectKey(key string) (prefix string, sum [sha256.Size]byte, attempt u
 	}
 	copy(sum[:], raw)
 	attempt, err = strconv.ParseUint(number, 10, 64)
-	if err != nil || attempt == 0 || objectstore.CheckKey(key) != nil || ObjectKey(prefix, sum, attempt) != key {
+	if err != nil || attempt == 0 || !belowCluster(key) || ObjectKey(prefix, sum, attempt) != key {
 		return "", [sha256.Size]byte{}, 0, false
 	}
 	return prefix, sum, attempt, true
@@ -61,7 +61,7 @@ func ParseMetadataKey(key string) (cluster base.ClusterID, number uint64, ok boo
 	}
 	cluster = base.ClusterID(parts[0])
 	number, err := strconv.ParseUint(parts[2], 10, 64)
-	if err != nil || number == 0 || objectstore.CheckKey(key) != nil || MetadataKey(cluster, number) != key {
+	if err != nil || number == 0 || !belowCluster(key) || MetadataKey(cluster, number) != key {
 		return "", 0, false
 	}
 	return cluster, number, true
@@ -92,7 +92,7 @@ func ParseSavepointKey(key string) (cluster base.ClusterID, number uint64, metad
 	}
 	cluster = base.ClusterID(parts[0])
 	number, err := strconv.ParseUint(parts[2], 10, 64)
-	if err != nil || number == 0 || objectstore.CheckKey(key) != nil {
+	if err != nil || number == 0 || !belowCluster(key) {
 		return "", 0, false, false
 	}
 	metadata = parts[3] == metadataPart
@@ -120,10 +120,16 @@ func metadataFolder(key string) (folder string, ok bool) {
 		return "", true
 	}
 	folder, ok = strings.CutSuffix(key, "/"+metadataPart)
-	if parts := strings.Split(folder, "/"); len(parts) == 3 && parts[1] == checkpointsPart {
+	if parts := strings.Split(folder, "/"); len(parts) == 3 && parts[1] == checkpointsPart && isClusterID(parts[0]) {
 		_, _, ok = ParseMetadataKey(key) // where checkpoints lie nothing else does
 	}
 	return folder, ok && objectstore.CheckKey(key) == nil
+}
+
+// belowCluster says that a key is valid and lies below a possible cluster id.
+func belowCluster(key string) bool {
+	cluster, _, _ := strings.Cut(key, "/")
+	return objectstore.CheckKey(cluster) == nil && objectstore.CheckKey(key) == nil
 }
 
 // checkPrefix says why no objects can be kept under a cluster's id.

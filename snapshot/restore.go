@@ -133,6 +133,7 @@ func ParseName(name string) (key string, err error) {
 	}
 	key = folder + metadataPart
 	if objectstore.CheckKey(key) != nil {
+		refused.Hint += fmt.Sprintf("; a folder name has 1 to %d bytes, no control characters and no leading dot", objectstore.MaxPartBytes)
 		return "", refused
 	}
 	return key, nil

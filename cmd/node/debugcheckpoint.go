@@ -79,7 +79,9 @@ func openToLook(o objects) (objectstore.Store, error) {
 		}
 		return retry.Wrap(s, retry.Options{}), nil
 	}
-	if st, err := os.Stat(o.dir); err != nil || !st.IsDir() {
+	if st, err := os.Stat(o.dir); errors.Is(err, os.ErrPermission) {
+		return nil, err
+	} else if err != nil || !st.IsDir() {
 		return nil, errors.Join(fmt.Errorf("%s is no directory: %w", o.dir, base.ErrNotFound), err)
 	}
 	return file.Open(o.dir)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -71,7 +72,10 @@ func storeURI(v string) (*url.URL, error) {
 	}
 	u, err := url.Parse(v)
 	if err != nil || u.RawQuery != "" || u.Fragment != "" || u.ForceQuery {
-		return nil, fmt.Errorf("%q is not s3://bucket/prefix or file:///dir, without '?' and '#'", v)
+		if st, err := os.Stat(rest); scheme == "file" && err == nil && st.IsDir() {
+			return &url.URL{Scheme: scheme, Path: rest}, nil // a directory's name as it is
+		}
+		return nil, fmt.Errorf("%q is not s3://bucket/prefix or file:///dir, without '?' and '#'; in a name write them as %%3F and %%23, and '%%' as %%25", v)
 	}
 	if scheme != "s3" && scheme != "file" {
 		return nil, fmt.Errorf("%q is of no known kind: use s3://bucket/prefix or file:///dir", v)
@@ -100,7 +104,7 @@ func setObjectStore(c *config, v string) error {
 		return fmt.Errorf("%q: %w", v, err)
 	}
 	if p := c.objects.s3.Prefix; p != "" {
-		if err := objectstore.CheckKey(p); err != nil {
+		if err := objectstore.CheckPrefix(p + "/"); err != nil {
 			return fmt.Errorf("%q: the prefix: %w", v, err)
 		}
 	}

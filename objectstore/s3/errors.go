@@ -76,6 +76,8 @@ func (s *Store) hint(r minio.ErrorResponse, skew time.Duration) string {
 		return "create bucket " + s.o.Bucket + ", or name another"
 	case r.Code == "RequestTimeTooSkewed" || r.Code == "RequestExpired" || skew.Abs() > maxSkew:
 		return fmt.Sprintf("set the node's clock: by the service's it is %v off, and it refuses requests that are minutes off", skew.Abs().Round(time.Second))
+	case s.regionHint(r) != "":
+		return s.regionHint(r)
 	case r.Code == minio.AccessDenied || r.Code == "InvalidAccessKeyId" || r.Code == "XAdminUserNotFound" || r.Code == "SignatureDoesNotMatch" || r.StatusCode == http.StatusForbidden:
 		return "look at the credentials, and at what they may do in bucket " + s.o.Bucket
 	case r.Code == "MethodNotAllowed":

@@ -120,8 +120,8 @@ func (o *Options) validate() error {
 		return err
 	}
 	if o.Prefix != "" {
-		if err := objectstore.CheckKey(o.Prefix); err != nil {
-			return base.Invalid("prefix", "parts of letters, digits, '.', '_' and '-', with slashes between them and none at its end")
+		if err := objectstore.CheckPrefix(o.Prefix + "/"); err != nil {
+			return base.Invalid("prefix", "parts that do not begin with a dot, with slashes between them and none at its end")
 		}
 	}
 	if o.PartBytes < minPartBytes {

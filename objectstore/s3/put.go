@@ -62,6 +62,7 @@ func (s *Store) putWhole(ctx context.Context, key string, body objectstore.Body)
 	}
 	ctx, cancel := s.within(ctx, body.Size)
 	defer cancel()
+	ctx = s.withDigests(ctx, buffer.Bytes(), body.SHA256[:])
 	_, err := s.core.PutObject(ctx, s.o.Bucket, s.prefix+key, bytes.NewReader(buffer.Bytes()), body.Size, "",
 		hex.EncodeToString(body.SHA256[:]), ifAbsent())
 	return err
@@ -127,6 +128,7 @@ func (s *Store) sendPart(ctx context.Context, key, id string, number int, b []by
 	ctx, cancel := s.within(ctx, int64(len(b)))
 	defer cancel()
 	sum := sha256.Sum256(b)
+	ctx = s.withDigests(ctx, b, sum[:])
 	part, err := s.core.PutObjectPart(ctx, s.o.Bucket, s.prefix+key, id, number, bytes.NewReader(b), int64(len(b)),
 		minio.PutObjectPartOptions{Sha256Hex: hex.EncodeToString(sum[:])})
 	if err != nil {

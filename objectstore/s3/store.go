@@ -29,6 +29,9 @@ type Store struct {
 	closed    atomic.Bool
 	life      context.Context
 	end       context.CancelFunc
+
+	// regionGuessed says that the service would not tell the bucket's region.
+	regionGuessed atomic.Bool
 }
 
 var _ objectstore.Store = (*Store)(nil)
@@ -49,7 +52,7 @@ func Open(o Options) (*Store, error) {
 		s.prefix = o.Prefix + "/"
 	}
 	core, err := minio.NewCore(o.Endpoint, &minio.Options{
-		Creds: credentials.New(s.source), Secure: !o.Insecure, Region: o.Region, Transport: watched{transport},
+		Creds: credentials.New(s.source), Secure: !o.Insecure, Region: o.Region, Transport: watched{transport, &s.regionGuessed},
 		BucketLookup: o.lookup(), MaxRetries: 1, // package retry repeats
 	})
 	if err != nil {

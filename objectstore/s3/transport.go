@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -33,14 +34,18 @@ func callOf(ctx context.Context) *call {
 }
 
 // watched looks at every response before minio-go does.
-type watched struct{ base http.RoundTripper }
+type watched struct {
+	base          http.RoundTripper
+	regionGuessed *atomic.Bool
+}
 
 // RoundTrip implements http.RoundTripper.
 func (w watched) RoundTrip(r *http.Request) (*http.Response, error) {
-	response, err := w.base.RoundTrip(r)
+	response, err := w.base.RoundTrip(addDigests(r))
 	if err != nil {
 		return nil, err
 	}
+	w.findRegion(r, response)
 	callOf(r.Context()).note(response, time.Now())
 	if err := mustBegin(r, response); err != nil {
 		return nil, err

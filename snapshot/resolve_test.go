@@ -1,0 +1,32 @@
+package snapshot_test
+
+import (
+	"net/url"
+	"os"
+	"path"
+	"testing"
+
+	"github.com/keelstate/keelstate/snapshot"
+)
+
+func TestSavepointIsFoundInAnyOrdinaryFolder(t *testing.T) {
+	s, content := openStore(t), sampleContent()
+	original := path.Dir(storeSavepoint(t, s, content.write(t), content.whole(), 7))
+	for _, folder := range []string{"my copy (2)", "März/备份", "100% #1?", "a%20b", "2026-01-02T03:04+01:00", "Bob's & co", "",
+		"backups/2024", "old backups/7", "backups/latest", "prod/savepoints/before upgrade", "prod/savepoints/7", "prod/checkpoints/monday", original + " copy"} {
+		if err := os.MkdirAll(s.path(folder), 0o750); err != nil {
+			t.Fatal(err)
+		}
+		copyFiles(t, s.path(original), s.path(folder))
+		want := path.Join(folder, "_metadata")
+		encoded := url.URL{Scheme: "file", Path: path.Join("/the store", folder)}
+		for _, name := range []string{folder, want, "file:///the store/" + folder, encoded.String()} {
+			if got, err := snapshot.ResolveName(testCtx(t), s, "file:///the%20store", name); got != want || err != nil {
+				t.Errorf("%q: got %q, %v; want %q", name, got, err, want)
+			}
+		}
+		if _, err := snapshot.VerifyCheckpoint(testCtx(t), s, want, snapshot.VerifyOptions{Full: true}); err != nil {
+			t.Errorf("%q: %v", folder, err)
+		}
+	}
+}
