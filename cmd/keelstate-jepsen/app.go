@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/buildinfo"
 	"github.com/keelstate/keelstate/internal/cliout"
 	"github.com/keelstate/keelstate/jepsen/check"
 )
@@ -109,6 +110,7 @@ on a seeded schedule while clients use it, heals it, and judges what they saw.
 Data goes to stdout and prose to stderr. Exit codes: 0 pass, 1 the harness could not
 do it, 2 usage, 3 no such run, 6 verdict fail, 8 verdict unknown, 130 interrupted.`,
 		Example:           "  keelstate-jepsen run --duration 10m --seed 7\n  keelstate-jepsen check jepsen-7\n  keelstate-jepsen report jepsen-7",
+		Version:           buildinfo.Version(),
 		SilenceUsage:      true,
 		SilenceErrors:     true,
 		Args:              cobra.NoArgs,

@@ -12,11 +12,13 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"time"
 
 	keel "github.com/keelstate/keelstate/client"
 	"github.com/keelstate/keelstate/examples/flights/job"
+	"github.com/keelstate/keelstate/internal/buildinfo"
 )
 
 // Exit codes, as keelctl's.
@@ -44,6 +46,10 @@ func run(ctx context.Context, args []string, getenv func(string) string, stdout 
 		fmt.Fprintf(stderr, "flights: %v\n", err)
 		return exitUsage
 	}
+	if o.version {
+		fmt.Fprintln(stdout, "flights version", buildinfo.Version())
+		return 0
+	}
 	if err := execute(ctx, o, stdout, stderr); err != nil {
 		if ctx.Err() != nil {
 			fmt.Fprintln(stderr, "flights: interrupted; run it again to go on")
@@ -66,6 +72,8 @@ func exitCode(err error) int {
 		return exitRefused
 	case errors.As(err, &failed), errors.Is(err, keel.ErrUnavailable), errors.Is(err, keel.ErrDeadline), errors.Is(err, keel.ErrNotFounded):
 		return exitUnavailable
+	case errors.Is(err, keel.ErrInvalid):
+		return exitUsage
 	}
 	return exitFailed
 }
@@ -124,7 +132,7 @@ func precheck(o *options) (rows int64, err error) {
 		return rows, nil
 	}
 	var bad *job.BadLine
-	if errors.As(err, &bad) && bad.Line > 1 {
+	if errors.As(err, &bad) && bad.Line > 1 && !strings.HasPrefix(bad.Reason, "the header") {
 		return 0, fmt.Errorf("%s: %w (nothing was written; --skip-bad goes on without such lines)", o.input, err)
 	}
 	return 0, fmt.Errorf("%s: %w", o.input, err)

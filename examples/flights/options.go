@@ -22,6 +22,7 @@ type options struct {
 	acks      string
 	connect   time.Duration
 	quiet     bool
+	version   bool
 	job       job.Options
 	// Of a run with rollback:
 	rollback    bool
@@ -42,11 +43,16 @@ const usage = `Usage: flights --input FILE [--report FILE] [--days FILE] [option
 
 Counts flights (CSV or .csv.gz with the columns date, delay, distance, origin,
 destination) into keyed state by origin, exactly once. Killed and started again
-with the same input it goes on where it stopped: by the position of each origin,
+with the same input it resumes where it stopped: by the position of each origin,
 which is written with its state (--recovery session), or by checkpoints alone, which
 keep the position in the input (--recovery rollback; the whole cluster is taken back
 to the newest one). A keyspace is counted in one of the two ways. Without --input it only writes
 the reports of what the cluster holds. "-" is standard input or output.
+
+Fields may be separated by commas, semicolons, tabs or bars. Title rows, blank rows,
+spaces around values and the letter case of column names and three-letter codes are
+ignored. Dates are local times such as 2001/01/31 15:04 or 2001-01-31T15:04:00.
+In the reports, a name that a spreadsheet would run as a formula gets a leading '.
 
 Examples:
   flights --input examples/flights/testdata/flights-20k.csv --report report.csv
@@ -75,7 +81,7 @@ func parse(args []string, getenv func(string) string, stderr io.Writer) (*option
 	f.StringVar(&endpoints, "endpoints", endpoints, "any nodes of the cluster, host:port, separated by commas (KEELSTATE_ENDPOINTS)")
 	f.StringVar(&o.keyspace, "keyspace", "flights", "keyspace of the states")
 	f.StringVar(&o.input, "input", "", "the flights")
-	f.BoolVar(&o.skipBad, "skip-bad", false, "name lines that are no flights and go on")
+	f.BoolVar(&o.skipBad, "skip-bad", false, "name lines that are no flights and continue")
 	f.StringVar(&o.report, "report", "", "write one line per origin here, read back from the cluster")
 	f.StringVar(&o.days, "days", "", "write origin, day and flights here, read back from the cluster")
 	f.StringVar(&o.acks, "acks", "", "append a line per acknowledged update: unix ms, rows so far, shard, origin, rows, ms waited")
@@ -86,12 +92,16 @@ func parse(args []string, getenv func(string) string, stderr io.Writer) (*option
 	f.DurationVar(&o.job.GiveUp, "give-up", o.job.GiveUp, "end when one call gets no answer for so long")
 	f.DurationVar(&o.connect, "connect-timeout", 30*time.Second, "how long to wait for the cluster at the start")
 	recovery := recoverySession
-	f.StringVar(&recovery, "recovery", recovery, "how a run goes on: session or rollback")
+	f.StringVar(&recovery, "recovery", recovery, "how a run resumes: session or rollback")
 	f.StringVar(&o.participant, "participant", "", "name under which checkpoints keep the position, with --recovery rollback (the keyspace)")
 	f.DurationVar(&o.every, "checkpoint-every", 2*time.Second, "take a checkpoint after so long without one, with --recovery rollback; 0 leaves it to the cluster's --checkpoint-interval")
 	f.BoolVar(&o.quiet, "quiet", false, "no progress")
+	f.BoolVar(&o.version, "version", false, "print the version")
 	if err := f.Parse(args); err != nil {
 		return nil, err
+	}
+	if o.version {
+		return o, nil
 	}
 	o.endpoints = strings.Split(endpoints, ",")
 	o.job.Run, o.job.Keyspace = runName(), o.keyspace

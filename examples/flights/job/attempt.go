@@ -99,7 +99,7 @@ func (w *rollbackRun) once(ctx context.Context, n int) error {
 		return err
 	}
 	defer file.Close()
-	w.SourceID = in.SourceID()
+	w.SourceID, w.formerSource = in.SourceID(), in.formerSource
 	if err := w.Validate(); err != nil {
 		return err
 	}

@@ -103,7 +103,7 @@ func TestReaderRefusesOtherFiles(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                                       "header is needed",
 		"date,delay,distance,origin\n":           `lacks the column "destination"`,
-		"DATE,delay,distance,origin,dest\n":      `lacks the column "date"`,
+		"DATE,delay,distance,origin,dest\n":      `lacks the column "destination"`,
 		"\x1f\x8b":                               "gzip",
 		packed(t, header+"2001/01/01 00:4")[:30]: "unexpected EOF",
 	} {

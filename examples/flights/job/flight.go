@@ -2,10 +2,13 @@ package job
 
 import (
 	"fmt"
-	"strconv"
 	"strings"
-	"time"
+	"unicode"
 	"unicode/utf8"
+
+	"golang.org/x/text/unicode/norm"
+
+	"github.com/keelstate/keelstate/internal/csvio"
 )
 
 // Flight is one row of the input.
@@ -41,11 +44,12 @@ var fields = []string{"date", "delay", "distance", "origin", "destination"}
 // parseFlight reads the values of fields, in that order. The error names the
 // column.
 func parseFlight(v [columns]string) (Flight, error) {
-	f := Flight{Date: v[0], Origin: v[3], Destination: v[4]}
-	if _, err := time.Parse(DateLayout, f.Date); err != nil {
-		return f, fmt.Errorf("date %q is not of the form %s", v[0], DateLayout)
+	f := Flight{Origin: airport(v[3]), Destination: airport(v[4])}
+	departure, err := csvio.Time(v[0])
+	if err != nil {
+		return f, fmt.Errorf("date %q %w", v[0], err)
 	}
-	var err error
+	f.Date = departure.Format(DateLayout)
 	if f.DelayMinutes, err = parseNumber("delay", v[1], -1<<31); err != nil {
 		return f, err
 	}
@@ -59,11 +63,24 @@ func parseFlight(v [columns]string) (Flight, error) {
 }
 
 func parseNumber(name, text string, least int64) (int64, error) {
-	n, err := strconv.ParseInt(text, 10, 32)
-	if err != nil || n < least {
+	n, err := csvio.Int(text)
+	if err != nil {
+		return 0, fmt.Errorf("%s %q %w", name, text, err)
+	}
+	if n < least || n > 1<<31-1 {
 		return 0, fmt.Errorf("%s %q is not a whole number from %d to %d", name, text, least, 1<<31-1)
 	}
 	return n, nil
+}
+
+// airport gives the spellings of one airport one name. A three-letter code is written
+// in ASCII capitals without a period; other names only get composed accents.
+func airport(text string) string {
+	code := strings.ToUpper(strings.TrimSuffix(norm.NFKC.String(text), "."))
+	if len(code) == 3 && strings.Trim(code, "ABCDEFGHIJKLMNOPQRSTUVWXYZ") == "" {
+		return code
+	}
+	return norm.NFC.String(text)
 }
 
 func checkCode(name, text string) error {
@@ -72,8 +89,10 @@ func checkCode(name, text string) error {
 		return fmt.Errorf("%s is empty", name)
 	case len(text) > maxCodeBytes:
 		return fmt.Errorf("%s has %d bytes, at most %d", name, len(text), maxCodeBytes)
-	case !utf8.ValidString(text) || strings.ContainsAny(text, ",\"\r\n\x00"):
-		return fmt.Errorf("%s %q is no name of an airport", name, text)
+	case !utf8.ValidString(text):
+		return fmt.Errorf("%s %q is not UTF-8; save the file as UTF-8", name, text)
+	case strings.ContainsAny(text, `,"`) || strings.ContainsFunc(text, unicode.IsControl):
+		return fmt.Errorf("%s %q is no name of an airport: it has a comma, a quote or a control character", name, text)
 	}
 	return nil
 }

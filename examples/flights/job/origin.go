@@ -68,7 +68,7 @@ func (r *run) claim(ctx context.Context, o *origin) error {
 		}
 		mine := Position{Run: r.opts.Run, Source: r.opts.SourceID, Line: old.Line, Generation: r.generation}
 		switch {
-		case ok && old.Source != mine.Source:
+		case ok && old.Source != mine.Source && old.Source != r.opts.formerSource:
 			return false, &OtherInput{Origin: o.name, Ours: mine.Source, Theirs: old.Source}
 		case ok && old.Generation > mine.Generation:
 			return false, &Fenced{Origin: o.name, Ours: o.position, Theirs: old}

@@ -95,7 +95,7 @@ func (o *Options) place(g *Given) (Place, error) {
 		return p, fmt.Errorf("the position in checkpoint %d is one of keyspace %s, this job counts into %s: give each keyspace another --participant",
 			g.Checkpoint, p.Keyspace, o.Keyspace)
 	}
-	if p.Source != o.SourceID {
+	if p.Source != o.SourceID && (p.Source == "" || p.Source != o.formerSource) {
 		return p, &OtherInput{Origin: "of checkpoint " + fmt.Sprint(g.Checkpoint), Ours: o.SourceID, Theirs: p.Source}
 	}
 	return p, nil

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"sort"
 	"sync"
+
+	"github.com/keelstate/keelstate/internal/csvio"
 )
 
 // reportColumns is the header of the report.
@@ -36,8 +38,8 @@ func WriteReport(ctx context.Context, w io.Writer, s Source, parallel int) (orig
 			continue
 		}
 		origins++
-		fmt.Fprintf(out, "%s,%d,%d,%d,%.3f,%d,%s,%d,%s\n", names[i], flights, len(sum.Destinations),
-			sum.DelayMax, sum.DelayMean, sum.DistanceSum, sum.Last.Date, sum.Late, top)
+		fmt.Fprintf(out, "%s,%d,%d,%d,%.3f,%d,%s,%d,%s\n", csvio.TextCell(names[i]), flights, len(sum.Destinations),
+			sum.DelayMax, sum.DelayMean, sum.DistanceSum, csvio.TextCell(sum.Last.Date), sum.Late, csvio.TextCell(top))
 	}
 	return origins, out.Flush()
 }
@@ -112,7 +114,7 @@ func WriteDays(ctx context.Context, w io.Writer, s Source) (lines int, err error
 	out := bufio.NewWriter(w)
 	fmt.Fprintln(out, daysColumns)
 	for _, d := range all {
-		fmt.Fprintf(out, "%s,%s,%d\n", d.Origin, d.Day, d.Flights)
+		fmt.Fprintf(out, "%s,%s,%d\n", csvio.TextCell(d.Origin), csvio.TextCell(d.Day), d.Flights)
 	}
 	return len(all), out.Flush()
 }

@@ -35,6 +35,9 @@ type Options struct {
 	// OnAck, if set, is called after each update that was applied, by many
 	// goroutines.
 	OnAck func(Ack)
+
+	// formerSource is accepted in stored positions beside the SourceID.
+	formerSource string
 }
 
 // Ack is one update that the cluster has acknowledged.
@@ -120,7 +123,7 @@ type run struct {
 // context ends; then it can be repeated.
 func Run(ctx context.Context, in *Reader, store Store, opts Options, count *Counters) error {
 	opts.EnsureDefaults()
-	opts.SourceID = in.SourceID()
+	opts.SourceID, opts.formerSource = in.SourceID(), in.formerSource
 	if err := opts.Validate(); err != nil {
 		return err
 	}
@@ -293,7 +296,8 @@ func (r *run) feed(ctx context.Context, in *Reader, counted map[string]int64) er
 			return err
 		}
 		r.count.Read.Add(1)
-		if row.Line <= counted[row.Origin] || r.attempt.covers(row.Line) {
+		// The first release counted " PHX" as an origin of its own: not twice.
+		if row.Line <= max(counted[row.Origin], counted[in.rawOrigin]) || r.attempt.covers(row.Line) {
 			r.count.Skipped.Add(1)
 			continue
 		}

@@ -1,0 +1,91 @@
+package csvio
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+)
+
+const (
+	separators = ",;\t|"
+	// maxTitleLines is how many lines with text may come before the header.
+	maxTitleLines = 100
+)
+
+// Header is the line that names the columns.
+type Header struct {
+	Line int64
+	// Text is the line as written. Below is the first line after it that is not empty.
+	Text, Below string
+	// Titled says that other text comes before it.
+	Titled bool
+}
+
+// findHeader takes the first line that names all columns under some separator. If
+// there is none, the error is about the line that came closest.
+func (r *Reader) findHeader(columns []string) error {
+	closest, fewest := &LineError{Line: 1, Reason: "the input is empty, a header is needed"}, len(columns)+1
+	for titles := range maxTitleLines + 1 {
+		l, err := r.nonEmpty()
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err != nil {
+			return err
+		}
+		for _, r.separator = range separators {
+			names, _ := r.split(strings.TrimPrefix(l.text, "\ufeff")) // a title need not be CSV
+			missing := slices.DeleteFunc(slices.Clone(columns), func(c string) bool { return len(find(names, c)) > 0 })
+			if len(missing) == 0 {
+				r.header = Header{Line: l.number, Text: l.text, Titled: titles > 0}
+				return r.useHeader(l, names, columns)
+			}
+			if len(missing) < fewest {
+				fewest = len(missing)
+				closest = l.refuse(fmt.Sprintf("the header lacks the column %q (needed: %s)", missing[0], strings.Join(columns, ", ")))
+			}
+		}
+	}
+	return closest
+}
+
+func (r *Reader) useHeader(l line, names, columns []string) error {
+	if l.long {
+		return l.refuse(fmt.Sprintf("the header is longer than %d bytes", r.lines.size))
+	}
+	for _, c := range columns {
+		at := find(names, c)
+		if len(at) > 1 {
+			return l.refuse(fmt.Sprintf("the header has the column %q twice, as columns %d and %d; rename one", c, at[0]+1, at[1]+1))
+		}
+		r.columns = append(r.columns, at[0])
+	}
+	r.width, r.named = len(names), filled(names)
+	below, err := r.nonEmpty()
+	if err == nil {
+		r.header.Below = below.text
+		r.lines.putBack(below)
+	} else if !errors.Is(err, io.EOF) {
+		return err
+	}
+	return nil
+}
+
+// find returns the positions of a column: exact matches, or else those that differ
+// only in letter case and surrounding spaces.
+func find(names []string, column string) []int {
+	var exact, loose []int
+	for i, name := range names {
+		if name == column {
+			exact = append(exact, i)
+		} else if strings.EqualFold(trim(name), column) {
+			loose = append(loose, i)
+		}
+	}
+	if len(exact) > 0 {
+		return exact
+	}
+	return loose
+}

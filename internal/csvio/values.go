@@ -1,0 +1,83 @@
+package csvio
+
+import (
+	"errors"
+	"math/big"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+
+	"golang.org/x/text/width"
+)
+
+var (
+	numberSigns  = strings.NewReplacer("\u2212", "-", "\u00a0", " ", "\u202f", " ", ",", ".")
+	oneGroup     = regexp.MustCompile(`^[+-]?[1-9]\d{0,2}\.\d{3}$`)
+	spacedGroups = regexp.MustCompile(`^[+-]?\d{1,3}( \d{3})+(\.0+)?$`)
+	decimal      = regexp.MustCompile(`^[+-]?\d{1,30}(\.\d{0,30})?([eE][+-]?\d{1,2})?$`)
+	yearLast     = regexp.MustCompile(`^\d\d?[/-]\d\d?[/-]\d`)
+)
+
+// Int reads a whole number, also in forms such as 12.0, 12,0, 1.2e1 and 1 200. The
+// error is a predicate for a sentence about the value.
+func Int(text string) (int64, error) {
+	if n, err := strconv.ParseInt(text, 10, 64); err == nil {
+		return n, nil
+	}
+	text = numberSigns.Replace(width.Fold.String(text))
+	if oneGroup.MatchString(text) {
+		return 0, errors.New("is ambiguous: the mark may separate thousands or decimals; write only digits")
+	}
+	if spacedGroups.MatchString(text) {
+		text = strings.ReplaceAll(text, " ", "")
+	}
+	if decimal.MatchString(text) {
+		if n, ok := new(big.Rat).SetString(text); ok && n.IsInt() && n.Num().IsInt64() {
+			return n.Num().Int64(), nil
+		}
+	}
+	return 0, errors.New("is not a whole number such as 1750 or -5")
+}
+
+var timeLayouts = func() (layouts []string) {
+	for _, clock := range []string{"15:04", "15:04:05", "15:04:05Z07:00", "15:04Z07:00", "15:04:05Z0700", "15:04:05Z07", "3:04 PM", "3:04:05 PM"} {
+		for _, day := range []string{"2006/1/2 ", "2006-1-2 ", "2006-1-2T", "2.1.2006 "} {
+			layouts = append(layouts, day+clock)
+		}
+	}
+	return layouts
+}()
+
+// Time reads a date with a time of day: year first, as in ISO 8601 or with slashes,
+// or day first with dots. It keeps the offset that is written. The error is as of Int.
+func Time(text string) (time.Time, error) {
+	text = strings.ToUpper(text)
+	for _, layout := range timeLayouts {
+		if t, err := time.Parse(layout, text); err == nil {
+			return t, nil
+		}
+	}
+	if yearLast.MatchString(text) {
+		return time.Time{}, errors.New("has an ambiguous order of day and month; write the year first, as in 2001-01-31 15:04")
+	}
+	return time.Time{}, errors.New("is not a date and time such as 2001-01-31 15:04 or 2001/01/31 15:04")
+}
+
+// TextCell returns text as one CSV field that is safe to open. Text that a
+// spreadsheet would run as a formula gets an apostrophe in front, and so does text
+// that begins with one. Control characters become Go escapes. It is not for numbers.
+func TextCell(text string) string {
+	if strings.ContainsFunc(text, unicode.IsControl) {
+		text = strconv.Quote(text)
+	}
+	if strings.IndexAny(width.Fold.String(trim(text)), "=+-@'") == 0 {
+		text = "'" + text
+	}
+	// Unlike encoding/csv, quote for every separator that a spreadsheet may split at.
+	if strings.ContainsAny(text, separators+`"`) {
+		return `"` + strings.ReplaceAll(text, `"`, `""`) + `"`
+	}
+	return text
+}
