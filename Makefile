@@ -32,6 +32,11 @@ ARGS ?=
 PROTOC_GEN_GO := google.golang.org/protobuf/cmd/protoc-gen-go@v1.36.12
 PROTOC_GEN_GO_GRPC := google.golang.org/grpc/cmd/protoc-gen-go-grpc@v1.6.0
 
+# grocksdb needs a shim for the headers of RocksDB 9. This is evaluated for each
+# recipe, because the target deps may only just have installed them.
+rocksdb_shim = $(if $(shell grep -s 'define ROCKSDB_MAJOR 9' /usr/include/rocksdb/version.h), -I$(CURDIR)/build/rocksdb9)
+export CGO_CFLAGS ?= -O2 -g$(rocksdb_shim)
+
 release_dir := $(CURDIR)/.deps/rocksdb-release
 release_made := $(wildcard $(release_dir)/stamp)
 ifeq ($(ROCKSDB),auto)

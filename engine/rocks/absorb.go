@@ -1,6 +1,5 @@
 package rocks
 
-// #include <stdlib.h>
 // #include "native.h"
 import "C"
 
@@ -9,7 +8,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"unsafe"
 
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/internal/base"
@@ -41,17 +39,11 @@ func (s *Store) clip(ctx context.Context, ids []engine.FamilyID, lo, hi []byte) 
 		return err
 	}
 	defer s.cancelWith(ctx)()
-	// nil and empty are not the same for the end.
-	var end *C.char
-	if hi != nil {
-		end = (*C.char)(C.CBytes(append(hi[:len(hi):len(hi)], 0)))
-		defer C.free(unsafe.Pointer(end))
-	}
 	for _, id := range ids {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		if err := s.orReopen(take(C.ks_clip(s.c, C.uint32_t(id), chars(lo), C.size_t(len(lo)), end, C.size_t(len(hi))))); err != nil {
+		if err := s.orReopen(s.clipFamily(id, lo, hi)); err != nil {
 			return fmt.Errorf("family %d: %w", id, err)
 		}
 		failpoint.Hit("rocks.clip.family")
@@ -150,11 +142,6 @@ func (s *Store) absorbable(ids []engine.FamilyID, sources []*Store) error {
 
 // absorbFamily makes one family anew. The caller is inside the gates of all stores.
 func (s *Store) absorbFamily(id engine.FamilyID, sources []*Store) (err error) {
-	old := (*s.families.Load())[id]
-	native, err := s.driver.nativeOptions(id, old.options)
-	if err != nil {
-		return err
-	}
 	dir := filepath.Join(s.dir, absorbingDir)
 	if err := os.RemoveAll(dir); err != nil { // what a crash left
 		return fmt.Errorf("%w: %w", base.ErrDiskFailed, err)
@@ -167,28 +154,5 @@ func (s *Store) absorbFamily(id engine.FamilyID, sources []*Store) (err error) {
 			err = fmt.Errorf("%w: %w", base.ErrDiskFailed, rerr)
 		}
 	}()
-	cname, cdir := C.CString(familyName(id, old.options)), C.CString(dir)
-	defer C.free(unsafe.Pointer(cname))
-	defer C.free(unsafe.Pointer(cdir))
-	stores := make([]*C.ks_store, len(sources)+1) // never empty: its first element is asked for
-	for i, o := range sources {
-		stores[i] = o.c
-	}
-	var ref *C.ks_family
-	var dropped C.int
-	failed := s.orReopen(take(C.ks_absorb(s.c, &native, cname, &stores[0], C.size_t(len(sources)), cdir, &dropped, &ref)))
-	if dropped != 0 {
-		s.replace(old, ref)
-	}
-	return failed
-}
-
-// replace puts what was made in a family's place, or nothing if that failed.
-func (s *Store) replace(old *family, ref *C.ks_family) {
-	next := s.families.Load().without(old.id)
-	if ref != nil {
-		next = next.with(newFamily(old.id, old.options, ref))
-	}
-	s.families.Store(&next)
-	s.retire(old)
+	return s.orReopen(s.importFamily((*s.families.Load())[id], sources, dir))
 }

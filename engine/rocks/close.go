@@ -27,6 +27,8 @@ func (s *Store) Close() error {
 	s.mu.Unlock()
 	close(s.closing)
 	C.ks_interrupt(s.c)
+	s.db.DisableManualCompaction()
+	s.db.CancelAllBackgroundWork(false)
 	s.gate.shut()
 
 	// From here on nobody changes families, views or dropped; reads and
@@ -43,12 +45,15 @@ func (s *Store) Close() error {
 		f.iters = nil
 	}
 	for v := range s.mu.views {
-		C.ks_snapshot_release(v.c)
+		v.release()
 	}
 	for _, f := range all {
-		C.ks_family_release(f.ref)
+		f.release()
 	}
-	err := take(C.ks_close(s.c))
+	s.writer.destroy()
+	err := take(C.ks_shutdown(s.c))
+	s.db.Close()
+	C.ks_store_free(s.c)
 	if s.abs != "" {
 		s.driver.release(s.abs)
 	}

@@ -1,6 +1,6 @@
 // Package rocks is the engine on RocksDB: one database per shard replica, one
-// column family per state, and a small C++ layer compiled with the package that
-// does in one crossing what Go would do per key. The directory is described in
+// column family per state. grocksdb owns the database. A small C++ layer adds what
+// the C API lacks, and does in one call what Go would do per key. The directory is described in
 // docs/formats/engine-rocks.md, the reasons in DESIGN.md.
 //
 // It must not know Raft, the state layouts beyond the prefix of a key (group
@@ -18,7 +18,7 @@
 //	     flush, all families reach the disk at one point of the write order,
 //	     between two batches, in one edit of the manifest. Where RocksDB would
 //	     choose the families beside a batch that is being written, the writer is
-//	     excluded (ks_store in native_internal.h).
+//	     excluded (writer in write.go).
 //	RO2  A family's options are part of its column family's name, so they are
 //	     durable with it and cannot differ from it.
 //	RO3  The prefix of a key is total: every key has one, if need be itself,

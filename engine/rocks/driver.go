@@ -126,22 +126,15 @@ func NewDriver(o Options) (*Driver, error) {
 	if err := o.Validate(); err != nil {
 		return nil, fmt.Errorf("making rocks driver: %w", err)
 	}
-	c := C.ks_driver_options{
-		cache_bytes:           C.size_t(o.MemoryBytes),
-		write_buffer_bytes:    C.size_t(float64(o.MemoryBytes) * o.WriteBufferShare),
-		family_buffer_bytes:   C.size_t(o.FamilyBufferBytes),
-		max_open_files:        C.int(o.MaxOpenFiles),
-		background_jobs:       C.int(o.BackgroundJobs),
-		max_successive_merges: C.int(max(o.MaxSuccessiveMerges, 0)),
-	}
-	d := &Driver{options: o, c: C.ks_driver_new(&c)}
+	buffers := C.size_t(float64(o.MemoryBytes) * o.WriteBufferShare)
+	d := &Driver{options: o, c: C.ks_driver_new(C.size_t(o.MemoryBytes), buffers)}
 	d.mu.inUse = make(map[string]bool)
 	return d, nil
 }
 
 // LiveObjects is the number of native objects of the process that are not
 // freed: drivers, stores, families, snapshots, iterators. For leak tests.
-func LiveObjects() int64 { return int64(C.ks_live_objects()) }
+func LiveObjects() int64 { return int64(C.ks_live_objects()) + liveHandles.Load() }
 
 // Name is "rocks".
 func (d *Driver) Name() string { return Name }

@@ -8,6 +8,9 @@ import (
 	"maps"
 	"strconv"
 	"strings"
+	"sync/atomic"
+
+	"github.com/linxGnu/grocksdb"
 
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/internal/base"
@@ -85,16 +88,15 @@ type family struct {
 	id      engine.FamilyID
 	options engine.FamilyOptions
 	ref     *C.ks_family
+	handle  *grocksdb.ColumnFamilyHandle // nil until Store.attach
+	// holders counts the store and the flushes and compactions that use the family.
+	holders atomic.Int32
 	gate    *gate
 	// iters are the open native iterators; guarded by Store.mu.
 	iters map[*iterator]struct{}
 	// droppedAt is the number of the newest view that may still read the family
 	// after it was dropped; guarded by Store.mu.
 	droppedAt uint64
-}
-
-func newFamily(f engine.FamilyID, o engine.FamilyOptions, ref *C.ks_family) *family {
-	return &family{id: f, options: o, ref: ref, gate: newGate(), iters: make(map[*iterator]struct{})}
 }
 
 // families is an immutable set of open families.

@@ -26,28 +26,10 @@ using rocksdb::Status;
 // Clipping is the clip of one family to [lo, hi).
 class Clipping {
  public:
-  Clipping(ks_store* s, const Family& f, const Slice& lo, const Slice* hi) : store_(s), family_(f), lo_(lo), hi_(hi) {}
+  Clipping(ks_store* s, const Family& f, const ks_range& r)
+      : store_(s), family_(f), lo_(r.lo_len == 0 ? Slice() : Slice(r.lo, r.lo_len)),
+        end_(r.hi_len == 0 ? Slice() : Slice(r.hi, r.hi_len)), hi_(r.has_hi ? &end_ : nullptr) {}
 
-  ks_status Run() {
-    // What lies outside as a whole goes first: nothing of it is compacted then.
-    ks_status st = FromRocks(DropFiles());
-    if (st.code != KS_OK) return st;
-    // A tombstone on each side is one file of level 0 over the whole range, with
-    // which everything would be compacted. Where other files of that level do so
-    // anyway, one pass is enough.
-    if (!Meta().levels[0].files.empty()) {
-      st = DeleteOutside(true, true);
-      if (st.code == KS_OK) st = FromRocks(Settle());
-    } else {
-      st = DeleteOutside(true, false);
-      if (st.code == KS_OK) st = FromRocks(Settle());
-      if (st.code == KS_OK) st = DeleteOutside(false, true);
-      if (st.code == KS_OK) st = FromRocks(Settle());
-    }
-    return st.code == KS_OK ? Check() : st;
-  }
-
- private:
   rocksdb::ColumnFamilyMetaData Meta() const {
     rocksdb::ColumnFamilyMetaData meta;
     family_.db->GetColumnFamilyMetaData(family_.handle, &meta);
@@ -66,7 +48,7 @@ class Clipping {
   }
 
   // Deletes what files still have below lo, from hi on, or both.
-  ks_status DeleteOutside(bool below, bool above) {
+  Status DeleteOutside(bool below, bool above, rocksdb::WriteBatch& batch) {
     std::string smallest = lo_.ToString(), largest;
     for (auto& level : Meta().levels) {
       for (auto& f : level.files) {
@@ -74,24 +56,13 @@ class Clipping {
         largest = std::max(largest, f.largestkey);
       }
     }
-    rocksdb::WriteBatch batch;
     Status st;
     if (below && Slice(smallest).compare(lo_) < 0) st = batch.DeleteRange(family_.handle, smallest, lo_);
     if (st.ok() && above && hi_ != nullptr && Slice(largest).compare(*hi_) >= 0) {
       largest.push_back('\0');  // the end of a range is not in it
       st = batch.DeleteRange(family_.handle, *hi_, largest);
     }
-    if (!st.ok()) return FromRocks(st);
-    if (batch.Count() == 0) return OK();
-    rocksdb::WriteOptions wo;
-    wo.disableWAL = true;
-    {
-      std::lock_guard<Turns> whole(store_->batches);
-      st = family_.db->Write(wo, &batch);
-    }
-    if (!st.ok()) return FromRocks(st);
-    std::lock_guard<std::mutex> flushing(store_->flush_mu);
-    return FlushAll(store_);
+    return st;
   }
 
   // The numbers of the files that have range tombstones.
@@ -141,43 +112,29 @@ class Clipping {
     return OK();
   }
 
+ private:
   ks_store* const store_;
   const Family& family_;
-  const Slice lo_;
+  const Slice lo_, end_;
   const Slice* const hi_;
 };
 
 // Absorption is the making of one family of the files of several stores.
 class Absorption {
  public:
-  Absorption(ks_store* s, const ks_family_options& o, const std::string& scratch)
-      : store_(s), options_(o), scratch_(scratch), switches_(NewSwitches(o)),
-        family_options_(FamilyOptions(*s->driver, o, switches_)) {
+  Absorption(ks_store* s, const rocksdb::ColumnFamilyOptions& o, const std::string& scratch)
+      : store_(s), scratch_(scratch), family_options_(o) {
     meta_.db_comparator_name = family_options_.comparator->Name();
   }
 
-  // Links what a store has of the family, if it has it, into the scratch
-  // directory, and checks it.
-  ks_status Add(ks_store* from) {
-    std::shared_ptr<Family> f = Find(from);
-    if (f == nullptr) return OK();
+  // Links the files of a family into the scratch directory and checks them.
+  ks_status Add(const Family& from) {
     Part part;
-    {
-      std::lock_guard<std::mutex> flushing(from->flush_mu);
-      ks_status st = FlushAll(from);
-      if (st.code != KS_OK) return st;
-      // What a compaction makes superfluous meanwhile stays until it is linked.
-      Status held = f->db->DisableFileDeletions();
-      if (!held.ok()) return FromRocks(held);
-      st = Link(*f, &part);
-      Status released = f->db->EnableFileDeletions(false);
-      if (st.code != KS_OK) return st;
-      if (!released.ok()) return FromRocks(released);
-    }
-    if (!part.any) return OK();
+    ks_status st = Link(from, &part);
+    if (st.code != KS_OK || !part.any) return st;
     for (auto& p : parts_) {
       if (part.smallest > p.largest || part.largest < p.smallest) continue;
-      return MakeStatus(KS_CONFLICT, "two stores have keys of family " + std::to_string(options_.id) + " in one range");
+      return MakeStatus(KS_CONFLICT, "two stores have keys in one range");
     }
     parts_.push_back(part);
     return OK();
@@ -185,28 +142,13 @@ class Absorption {
 
   size_t files() const { return meta_.files.size(); }
 
-  // Puts the family in the place of the one that is there.
-  ks_status Install(const char* name, int* dropped, ks_family** out) {
-    std::lock_guard<std::mutex> flushing(store_->flush_mu);
-    ks_status failed = store_->watch->Error();
-    if (failed.code != KS_OK) return failed;
-    if (std::shared_ptr<Family> old = Find(store_)) {
-      Status st = store_->db->DropColumnFamily(old->handle);
-      if (!st.ok()) return ManifestFailed(store_, st);
-      *dropped = 1;
-      std::lock_guard<std::mutex> lock(store_->mu);
-      store_->families.erase(options_.id);
-    }
+  Status Install(const char* name, void** handle) {
     rocksdb::ImportColumnFamilyOptions io;
     io.move_files = true;  // hard links; those in the scratch directory go
     rocksdb::ColumnFamilyHandle* h = nullptr;
     Status st = store_->db->CreateColumnFamilyWithImport(family_options_, name, io, meta_, &h);
-    if (!st.ok()) return ManifestFailed(store_, st);
-    auto f = std::make_shared<Family>(store_->db.get(), h, options_, switches_);
-    *out = new ks_family(f);
-    std::lock_guard<std::mutex> lock(store_->mu);
-    store_->families[options_.id] = std::move(f);
-    return OK();
+    if (st.ok()) *handle = new FamilyHandle{h};
+    return st;
   }
 
  private:
@@ -214,12 +156,6 @@ class Absorption {
     std::string smallest, largest;
     bool any = false;
   };
-
-  std::shared_ptr<Family> Find(ks_store* s) const {
-    std::lock_guard<std::mutex> lock(s->mu);
-    auto it = s->families.find(options_.id);
-    return it == s->families.end() ? nullptr : it->second;
-  }
 
   ks_status Link(const Family& f, Part* part) {
     rocksdb::ColumnFamilyMetaData meta;
@@ -281,9 +217,7 @@ class Absorption {
   }
 
   ks_store* const store_;
-  const ks_family_options options_;
   const std::string scratch_;
-  const std::shared_ptr<Switches> switches_;
   const rocksdb::ColumnFamilyOptions family_options_;
   rocksdb::ExportImportFilesMetaData meta_;
   std::vector<Part> parts_;
@@ -293,36 +227,48 @@ class Absorption {
 
 using namespace keelstate;
 
+struct ks_import : Absorption, Counted {
+  using Absorption::Absorption;
+};
+
 extern "C" {
 
-ks_status ks_clip(ks_store* s, uint32_t id, const char* lo, size_t lo_len, const char* hi, size_t hi_len) {
+ks_status ks_clip_drop_files(ks_store* s, ks_family* f, ks_range keep) {
+  return Guarded([&] { return FromRocks(Clipping(s, *f, keep).DropFiles()); });
+}
+
+ks_status ks_clip_tombstones(ks_store* s, ks_family* f, ks_range keep, int sides, void* batch) {
   return Guarded([&] {
-    ks_status st = ks_flush(s);
-    if (st.code != KS_OK) return st;
-    std::shared_ptr<Family> f;
-    {
-      std::lock_guard<std::mutex> lock(s->mu);
-      auto it = s->families.find(id);
-      if (it == s->families.end()) return MakeStatus(KS_NO_FAMILY, "family " + std::to_string(id));
-      f = it->second;
-    }
-    const Slice end(hi, hi_len);
-    return Clipping(s, *f, lo_len == 0 ? Slice() : Slice(lo, lo_len), hi == nullptr ? nullptr : &end).Run();
+    return FromRocks(Clipping(s, *f, keep).DeleteOutside(sides & KS_BELOW, sides & KS_ABOVE, BatchOf(batch)));
   });
+}
+
+ks_status ks_clip_settle(ks_store* s, ks_family* f, ks_range keep) {
+  return Guarded([&] { return FromRocks(Clipping(s, *f, keep).Settle()); });
+}
+
+ks_status ks_clip_check(ks_store* s, ks_family* f, ks_range keep) {
+  return Guarded([&] { return Clipping(s, *f, keep).Check(); });
 }
 
 void ks_set_cancelled(ks_store* s, int cancelled) { s->cancelled.store(cancelled != 0); }
 
-ks_status ks_absorb(ks_store* s, const ks_family_options* o, const char* name, ks_store** others, size_t n,
-                    const char* scratch, int* dropped, ks_family** out) {
+ks_import* ks_import_new(ks_store* s, void* options, const char* scratch) {
+  return new ks_import(s, OptionsOf(options), scratch);
+}
+
+ks_status ks_import_add(ks_import* m, ks_family* from, size_t* files) {
   return Guarded([&] {
-    Absorption a(s, *o, scratch);
-    ks_status st = a.Add(s);
-    const size_t own = a.files();
-    for (size_t i = 0; st.code == KS_OK && i < n; i++) st = a.Add(others[i]);
-    if (st.code != KS_OK || a.files() == own) return st;
-    return a.Install(name, dropped, out);
+    ks_status st = m->Add(*from);
+    *files = m->files();
+    return st;
   });
 }
+
+ks_status ks_import_run(ks_import* m, const char* name, void** handle) {
+  return Guarded([&] { return FromRocks(m->Install(name, handle)); });
+}
+
+void ks_import_free(ks_import* m) { delete m; }
 
 }  // extern "C"

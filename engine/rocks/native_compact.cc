@@ -74,6 +74,8 @@ Status CompactLevel(ks_store* s, const Family& f, int from, int to, bool single,
     if (!files.empty()) {
       rocksdb::CompactionOptions o;
       o.compression = rocksdb::kDisableCompressionOption;  // as the family's options say
+      // The default is one file of any size, which incremental checkpoints cannot reuse in part.
+      o.output_file_size_limit = f.db->GetOptions(f.handle).target_file_size_base;
       st = f.db->CompactFiles(o, f.handle, files, to);
     }
     if (st.ok()) {
@@ -110,14 +112,9 @@ static Status CompactFamily(ks_store* s, const Family& f) {
 
 using namespace keelstate;
 
-extern "C" ks_status ks_compact(ks_store* s) {
+extern "C" ks_status ks_compact(ks_store* s, ks_family* f) {
   return Guarded([&] {
-    ks_status flushed = ks_flush(s);
-    if (flushed.code != KS_OK) return flushed;
-    for (auto& f : Live(s)) {
-      Status st = CompactFamily(s, *f);
-      if (!st.ok() && !st.IsColumnFamilyDropped()) return FromRocks(st);
-    }
-    return OK();
+    Status st = CompactFamily(s, *f);
+    return st.IsColumnFamilyDropped() ? OK() : FromRocks(st);
   });
 }

@@ -15,6 +15,7 @@
 #include <vector>
 
 #include "native.h"
+#include "native_handles.h"
 #include "native_parts.h"
 #include "rocksdb/cache.h"
 #include "rocksdb/listener.h"
@@ -68,13 +69,13 @@ class Watch : public rocksdb::EventListener {
   void OnCompactionBegin(rocksdb::DB*, const rocksdb::CompactionJobInfo&) override;
   void OnCompactionCompleted(rocksdb::DB*, const rocksdb::CompactionJobInfo&) override;
   // Latch lets an error stand, unless one stands already.
-  void Latch(const rocksdb::Status& s);
+  void Latch(const std::string& text);
   // Error is what stands.
   ks_status Error();
   // AwaitCompaction returns when a compaction has ended, or after the time.
   void AwaitCompaction(std::chrono::milliseconds atMost);
 
-  std::atomic<uint64_t> last_flush_micros{0}, flushes{0};
+  std::atomic<uint64_t> last_flush_micros{0};
   std::atomic<rocksdb::DB*> db{nullptr};  // once it is open
 
  private:
@@ -83,93 +84,38 @@ class Watch : public rocksdb::EventListener {
   std::atomic<int64_t> begun_{0};
   std::atomic<bool> failed_{false};
   std::mutex mu_;
-  rocksdb::Status error_;
+  std::string error_;
   std::condition_variable compacted_;
   uint64_t compactions_ = 0;
-};
-
-// Turns is a lock that one who waits for it gets before the present holder gets
-// it again: the writer writes one batch after another.
-class Turns {
- public:
-  void lock() {
-    std::lock_guard<std::mutex> turn(next_);
-    held_.lock();
-  }
-  void unlock() { held_.unlock(); }
-
- private:
-  std::mutex next_, held_;
-};
-
-// Family owns a column family handle. Flush and Compact hold it while they run
-// beside a drop.
-struct Family : Counted {
-  Family(rocksdb::DB* d, rocksdb::ColumnFamilyHandle* h, const ks_family_options& o, std::shared_ptr<Switches> s)
-      : db(d), handle(h), options(o), switches(std::move(s)) {}
-  ~Family() {
-    db->DestroyColumnFamilyHandle(handle).PermitUncheckedError();
-  }
-  rocksdb::DB* const db;
-  rocksdb::ColumnFamilyHandle* const handle;
-  const ks_family_options options;
-  const std::shared_ptr<Switches> switches;
 };
 
 }  // namespace keelstate
 
 struct ks_driver : keelstate::Counted {
-  ks_driver_options options;
   std::shared_ptr<rocksdb::Cache> cache;
   std::shared_ptr<rocksdb::WriteBufferManager> buffers;
 };
 
 struct ks_family : keelstate::Counted {
-  explicit ks_family(std::shared_ptr<keelstate::Family> f) : family(std::move(f)) {}
-  const std::shared_ptr<keelstate::Family> family;
-};
-
-struct ks_snapshot : keelstate::Counted {
-  rocksdb::DB* db;
-  const rocksdb::Snapshot* snapshot;
+  ks_family_options options;
+  const std::shared_ptr<keelstate::Switches> switches = std::make_shared<keelstate::Switches>();
+  // Both are borrowed from grocksdb.
+  rocksdb::DB* db = nullptr;
+  rocksdb::ColumnFamilyHandle* handle = nullptr;
 };
 
 struct ks_store : keelstate::Counted {
-  ks_driver* driver;  // outlives the store
-  std::shared_ptr<keelstate::Watch> watch;
-  std::unique_ptr<rocksdb::DB> db;
-  std::mutex mu;  // guards families, not held during writes to the database
-  std::unordered_map<uint32_t, std::shared_ptr<keelstate::Family>> families;
-  // Where RocksDB chooses the families of an atomic flush by itself (checkpoint),
-  // it does so without waiting for the batch that is being written, of which it
-  // would flush a part. Held around a checkpoint, and around each write (RO1).
-  keelstate::Turns batches;
-  // Held from the choice of the families to the end of a flush, and while one is
-  // created: a family that the flush does not name must not have data (RO1).
-  // Taken before batches.
-  std::mutex flush_mu;
-  // The first ends everything that runs for long, for good; the second only what
-  // ks_clip does.
+  const std::shared_ptr<keelstate::Watch> watch = std::make_shared<keelstate::Watch>();
+  rocksdb::DB* db = nullptr;  // borrowed from grocksdb
+  std::mutex mu;              // guards families
+  std::unordered_map<uint32_t, const ks_family*> families;
+  // Both stop manual compactions: the first for good, the second for one clip.
   std::atomic<bool> interrupted{false}, cancelled{false};
 };
 
 namespace keelstate {
 
-// Live returns the families that exist, held while the caller works.
-std::vector<std::shared_ptr<Family>> Live(ks_store* s);
-
-rocksdb::ColumnFamilyOptions FamilyOptions(const ks_driver& d, const ks_family_options& f,
-                                           const std::shared_ptr<Switches>& switches);
-std::shared_ptr<Switches> NewSwitches(const ks_family_options& f);
-
-// FlushAll names all families: RocksDB then chooses among them when no batch is
-// being written. With a background error RocksDB may say that it has flushed when
-// it did not even wait. The caller holds flush_mu.
-ks_status FlushAll(ks_store* s);
-
-// RocksDB says of a write of the MANIFEST by itself, but not of one for a family,
-// that it failed: what runs beside it may be lost all the same.
-ks_status ManifestFailed(ks_store* s, const rocksdb::Status& st);
+using Family = ks_family;
 
 // Which files of a level a compaction takes.
 using Wanted = std::function<bool(const rocksdb::SstFileMetaData&)>;

@@ -6,6 +6,7 @@
 
 #include "rocksdb/cache.h"
 #include "rocksdb/filter_policy.h"
+#include "rocksdb/version.h"
 
 namespace keelstate {
 
@@ -122,6 +123,11 @@ class Tables : public rocksdb::TableFactory {
     return (prefix ? prefix_ : whole_)->NewTableBuilder(o, file);
   }
   bool IsDeleteRangeSupported() const override { return true; }
+#if ROCKSDB_MAJOR >= 9
+  std::unique_ptr<rocksdb::TableFactory> Clone() const override {
+    return std::make_unique<Tables>(switches_, *whole_->GetOptions<rocksdb::BlockBasedTableOptions>());
+  }
+#endif
 
  private:
   std::shared_ptr<Switches> switches_;
@@ -142,21 +148,10 @@ std::shared_ptr<rocksdb::MemTableRepFactory> NewMemtables(std::shared_ptr<Switch
 }
 
 std::shared_ptr<rocksdb::TableFactory> NewTables(std::shared_ptr<Switches> switches,
-                                                 std::shared_ptr<rocksdb::Cache> cache, bool point) {
-  rocksdb::BlockBasedTableOptions o;
+                                                 std::shared_ptr<rocksdb::Cache> cache,
+                                                 rocksdb::BlockBasedTableOptions o) {
   o.block_cache = std::move(cache);
-  o.cache_index_and_filter_blocks = true;
-  o.cache_index_and_filter_blocks_with_high_priority = true;
-  o.pin_top_level_index_and_filter = true;
-  o.index_type = rocksdb::BlockBasedTableOptions::kTwoLevelIndexSearch;
-  o.partition_filters = true;
-  o.metadata_block_size = 4096;
-  o.format_version = 5;
-  o.checksum = rocksdb::kXXH3;
   o.filter_policy = std::make_shared<Filters>(switches);
-  if (point) {
-    o.data_block_index_type = rocksdb::BlockBasedTableOptions::kDataBlockBinaryAndHash;
-  }
   return std::make_shared<Tables>(std::move(switches), std::move(o));
 }
 

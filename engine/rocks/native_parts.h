@@ -52,10 +52,11 @@ std::shared_ptr<const rocksdb::SliceTransform> NewPrefix(size_t group_width);
 // else a skip list.
 std::shared_ptr<rocksdb::MemTableRepFactory> NewMemtables(std::shared_ptr<Switches> switches, size_t buffer_bytes);
 
-// Tables with partitioned index and filters; switches->filter decides per SST
+// Block-based tables with the options o; switches->filter decides per SST
 // what is in the filter.
 std::shared_ptr<rocksdb::TableFactory> NewTables(std::shared_ptr<Switches> switches,
-                                                 std::shared_ptr<rocksdb::Cache> cache, bool point);
+                                                 std::shared_ptr<rocksdb::Cache> cache,
+                                                 rocksdb::BlockBasedTableOptions o);
 
 std::shared_ptr<rocksdb::MergeOperator> NewMerge(uint8_t kind);
 

@@ -23,8 +23,8 @@ namespace {
 
 constexpr uint32_t kAbsent = 0xffffffff;
 
-void At(ReadOptions* ro, ks_snapshot* v) {
-  if (v != nullptr) ro->snapshot = v->snapshot;
+void At(ReadOptions* ro, rocksdb_snapshot_t* v) {
+  if (v != nullptr) ro->snapshot = SnapshotOf(v);
 }
 
 void PutU32(char* p, size_t n) {
@@ -90,7 +90,7 @@ ks_status Fill(ks_iter* it, char* buf, size_t cap, size_t max_entries, ks_block*
   return FromRocks(it->it->status());
 }
 
-void Position(const Family& f, ks_snapshot* v, bool has_hi, ks_iter* it) {
+void Position(const Family& f, rocksdb_snapshot_t* v, bool has_hi, ks_iter* it) {
   ReadOptions ro;
   At(&ro, v);
   it->lower = it->lo;
@@ -111,22 +111,10 @@ void Position(const Family& f, ks_snapshot* v, bool has_hi, ks_iter* it) {
 
 extern "C" {
 
-ks_snapshot* ks_snapshot_new(ks_store* s) {
-  auto v = new ks_snapshot();
-  v->db = s->db.get();
-  v->snapshot = v->db->GetSnapshot();
-  return v;
-}
-
-void ks_snapshot_release(ks_snapshot* v) {
-  v->db->ReleaseSnapshot(v->snapshot);
-  delete v;
-}
-
-ks_status ks_get(ks_family* ref, ks_snapshot* v, int persisted, const char* key, size_t key_len, char* buf, size_t cap,
+ks_status ks_get(ks_family* ref, rocksdb_snapshot_t* v, int persisted, const char* key, size_t key_len, char* buf, size_t cap,
                  int* found, size_t* value_len) {
   return Guarded([&] {
-    const Family& f = *ref->family;
+    const Family& f = *ref;
     ReadOptions ro;
     At(&ro, v);
     // With the write-ahead log off this tier is the SST files alone.
@@ -141,10 +129,10 @@ ks_status ks_get(ks_family* ref, ks_snapshot* v, int persisted, const char* key,
   });
 }
 
-ks_status ks_multi_get(ks_family* ref, ks_snapshot* v, const char* keys, size_t keys_len, size_t n, char* buf,
+ks_status ks_multi_get(ks_family* ref, rocksdb_snapshot_t* v, const char* keys, size_t keys_len, size_t n, char* buf,
                        size_t cap, char** big, size_t* used) {
   return Guarded([&] {
-    const Family& f = *ref->family;
+    const Family& f = *ref;
     std::vector<Slice> k;
     if (!Unpack(keys, keys_len, n, &k)) return MakeStatus(KS_INVALID, "packed keys: cut short");
     ReadOptions ro;
@@ -175,7 +163,7 @@ ks_status ks_multi_get(ks_family* ref, ks_snapshot* v, const char* keys, size_t 
   });
 }
 
-ks_status ks_scan(ks_family* ref, ks_snapshot* v, const char* lo, size_t lo_len, const char* hi, size_t hi_len,
+ks_status ks_scan(ks_family* ref, rocksdb_snapshot_t* v, const char* lo, size_t lo_len, const char* hi, size_t hi_len,
                   int flags, char* buf, size_t cap, size_t max_entries, ks_block* block, ks_iter** out) {
   return Guarded([&] {
     auto it = std::make_unique<ks_iter>();
@@ -184,7 +172,7 @@ ks_status ks_scan(ks_family* ref, ks_snapshot* v, const char* lo, size_t lo_len,
     it->hi.assign(hi, hi_len);
     it->reverse = (flags & KS_SCAN_REVERSE) != 0;
     it->keys_only = (flags & KS_SCAN_KEYS_ONLY) != 0;
-    Position(*ref->family, v, has_hi, it.get());
+    Position(*ref, v, has_hi, it.get());
     int done = 0;
     ks_status st = Fill(it.get(), buf, cap, max_entries, block, &done);
     *out = st.code == KS_OK && !done ? it.release() : nullptr;

@@ -1,4 +1,5 @@
-// Stores: options, open and close, families, batches, flush, checkpoint.
+// What a store needs beyond the C API: the listener, C++ option values, packed
+// batches, atomic flush and verification.
 
 #include <sys/resource.h>
 #include <sys/syscall.h>
@@ -11,8 +12,10 @@
 #include "native_internal.h"
 #include "rocksdb/convenience.h"
 #include "rocksdb/file_checksum.h"
-#include "rocksdb/utilities/checkpoint.h"
 #include "rocksdb/write_batch.h"
+#if ROCKSDB_MAJOR >= 9
+#include "rocksdb/advanced_cache.h"
+#endif
 
 namespace keelstate {
 
@@ -25,26 +28,7 @@ ks_status MakeStatus(int code, const std::string& message) {
   return ks_status{code, strdup(message.c_str())};
 }
 
-ks_status FromRocks(const Status& s) {
-  if (s.ok()) return OK();
-  const std::string text = s.ToString();
-  if (s.IsCorruption()) return MakeStatus(KS_CORRUPT, text);
-  if (s.IsNoSpace()) return MakeStatus(KS_NO_SPACE, text);
-  // RocksDB opens no file but those that its own files name: one that is not
-  // there is gone, or its name has been damaged. The disk has not failed.
-  if (s.IsPathNotFound()) return MakeStatus(KS_CORRUPT, text);
-  if (s.IsIOError()) {
-    bool lock = text.find("lock hold by current process") != std::string::npos ||
-                text.find("While lock file") != std::string::npos;
-    return MakeStatus(lock ? KS_LOCKED : KS_IO, text);
-  }
-  if (s.IsShutdownInProgress() || s.IsManualCompactionPaused()) return MakeStatus(KS_SHUTDOWN, text);
-  if (s.IsIncomplete()) return MakeStatus(KS_CANCELLED, text);
-  if (s.IsColumnFamilyDropped()) return MakeStatus(KS_NO_FAMILY, text);
-  if (s.IsInvalidArgument()) return MakeStatus(KS_INVALID, text);
-  if (s.IsNotSupported()) return MakeStatus(KS_UNSUPPORTED, text);
-  return MakeStatus(KS_INTERNAL, text);
-}
+ks_status FromRocks(const Status& s) { return s.ok() ? OK() : MakeStatus(KS_ROCKSDB, s.ToString()); }
 
 static int64_t NowMicros() {
   using namespace std::chrono;
@@ -55,7 +39,6 @@ void Watch::OnFlushBegin(rocksdb::DB*, const rocksdb::FlushJobInfo&) { begun_.st
 
 void Watch::OnFlushCompleted(rocksdb::DB*, const rocksdb::FlushJobInfo&) {
   last_flush_micros.store(static_cast<uint64_t>(std::max<int64_t>(NowMicros() - begun_.load(), 1)));
-  flushes.fetch_add(1);
 }
 
 void Watch::OnBackgroundError(rocksdb::BackgroundErrorReason reason, Status* s) {
@@ -67,7 +50,7 @@ void Watch::OnBackgroundError(rocksdb::BackgroundErrorReason reason, Status* s) 
     *s = Status::OK();
     return;
   }
-  Latch(*s);
+  if (!s->ok()) Latch(s->ToString());
 }
 
 bool Watch::WritesStopped() {
@@ -76,10 +59,10 @@ bool Watch::WritesStopped() {
   return d != nullptr && d->GetIntProperty(rocksdb::DB::Properties::kIsWriteStopped, &stopped) && stopped != 0;
 }
 
-void Watch::Latch(const Status& s) {
+void Watch::Latch(const std::string& text) {
   std::lock_guard<std::mutex> lock(mu_);
-  if (!error_.ok()) return;
-  error_ = s;
+  if (failed_.load()) return;
+  error_ = text;
   failed_.store(true);
 }
 
@@ -118,78 +101,7 @@ void Watch::AwaitCompaction(std::chrono::milliseconds atMost) {
 ks_status Watch::Error() {
   if (!failed_.load(std::memory_order_relaxed)) return OK();
   std::lock_guard<std::mutex> lock(mu_);
-  return FromRocks(error_);
-}
-
-static bool Supports(rocksdb::CompressionType t) {
-  auto all = rocksdb::GetSupportedCompressions();
-  return std::find(all.begin(), all.end(), t) != all.end();
-}
-
-// LZ4 for L0 and the first level below, zstd further down, each where the
-// library has it.
-static std::vector<rocksdb::CompressionType> Compression(int levels) {
-  static const auto fast =
-      Supports(rocksdb::kLZ4Compression) ? rocksdb::kLZ4Compression : rocksdb::kNoCompression;
-  static const auto dense = Supports(rocksdb::kZSTD) ? rocksdb::kZSTD : fast;
-  std::vector<rocksdb::CompressionType> c(levels, dense);
-  c[0] = c[1] = fast;
-  return c;
-}
-
-static rocksdb::DBOptions DatabaseOptions(const ks_driver& d, const char* dir, std::shared_ptr<Watch> watch) {
-  rocksdb::DBOptions o;
-  o.create_if_missing = true;
-  o.paranoid_checks = true;
-  o.atomic_flush = true;
-  // One writer; the hash memtable takes no more.
-  o.allow_concurrent_memtable_write = false;
-  o.enable_pipelined_write = false;
-  // Close loses what was not flushed, like a crash: the Raft log has it.
-  o.avoid_flush_during_shutdown = true;
-  // RocksDB never goes on after an error. See Watch::OnErrorRecoveryBegin too.
-  o.max_bgerror_resume_count = 0;
-  o.write_buffer_manager = d.buffers;
-  o.max_open_files = d.options.max_open_files;
-  o.max_file_opening_threads = 1;
-  o.max_background_jobs = d.options.background_jobs;
-  o.max_subcompactions = 1;
-  o.bytes_per_sync = 1 << 20;
-  o.max_manifest_file_size = 64 << 20;
-  o.file_checksum_gen_factory = rocksdb::GetFileChecksumGenCrc32cFactory();
-  o.info_log = NewLog(dir);
-  o.info_log_level = rocksdb::WARN_LEVEL;
-  o.keep_log_file_num = 2;  // of those that an earlier version has left
-  o.stats_dump_period_sec = 0;
-  o.stats_persist_period_sec = 0;
-  o.skip_stats_update_on_db_open = true;
-  o.listeners.push_back(std::move(watch));
-  return o;
-}
-
-rocksdb::ColumnFamilyOptions FamilyOptions(const ks_driver& d, const ks_family_options& f,
-                                           const std::shared_ptr<Switches>& switches) {
-  rocksdb::ColumnFamilyOptions o;
-  o.write_buffer_size = f.buffer_bytes != 0 ? f.buffer_bytes : d.options.family_buffer_bytes;
-  o.arena_block_size = std::min<size_t>(o.write_buffer_size / 8, 128 << 10);
-  o.max_write_buffer_number = 3;
-  o.max_successive_merges = d.options.max_successive_merges;
-  o.target_file_size_base = 16 << 20;
-  o.max_bytes_for_level_base = 64 << 20;
-  o.level_compaction_dynamic_level_bytes = true;
-  o.compression_per_level = Compression(o.num_levels);
-  if (f.group_width != 0) o.prefix_extractor = NewPrefix(f.group_width);
-  o.merge_operator = NewMerge(f.merge);
-  o.memtable_factory = NewMemtables(switches, o.write_buffer_size);
-  o.table_factory = NewTables(switches, d.cache, f.use == kPoint);
-  return o;
-}
-
-std::shared_ptr<Switches> NewSwitches(const ks_family_options& f) {
-  auto s = std::make_shared<Switches>();
-  s->use.store(f.use);
-  s->filter.store(f.filter);
-  return s;
+  return MakeStatus(KS_ROCKSDB, error_);
 }
 
 static ks_status BadBatch(const char* what) { return MakeStatus(KS_INVALID, std::string("packed batch: ") + what); }
@@ -264,49 +176,13 @@ static ks_status Build(ks_store* s, const char* p, size_t n, rocksdb::WriteBatch
     if (f == nullptr || id != last) {
       auto it = s->families.find(id);
       if (it == s->families.end()) return MakeStatus(KS_NO_FAMILY, "family " + std::to_string(id));
-      f = it->second.get();
+      f = it->second;
       last = id;
     }
     ks_status st = AddOperation(batch, *f, kind, key, value);
     if (st.code != KS_OK) return st;
   }
   return OK();
-}
-
-std::vector<std::shared_ptr<Family>> Live(ks_store* s) {
-  std::lock_guard<std::mutex> lock(s->mu);
-  std::vector<std::shared_ptr<Family>> v;
-  for (auto& f : s->families) v.push_back(f.second);
-  return v;
-}
-
-// RocksDB says of a write of the MANIFEST by itself, but not of one for a family,
-// that it failed: what runs beside it may be lost all the same.
-ks_status ManifestFailed(ks_store* s, const Status& st) {
-  if (st.IsIOError()) s->watch->Latch(st);
-  return FromRocks(st);
-}
-
-ks_status FlushAll(ks_store* s) {
-  ks_status failed = s->watch->Error();
-  if (failed.code != KS_OK) return failed;
-  auto live = Live(s);
-  std::vector<rocksdb::ColumnFamilyHandle*> handles;
-  for (auto& f : live) handles.push_back(f->handle);
-  rocksdb::FlushOptions fo;
-  fo.wait = true;
-  fo.allow_write_stall = true;
-  Status st = s->db->Flush(fo, handles);
-  return st.ok() ? s->watch->Error() : FromRocks(st);
-}
-
-static std::vector<std::string> SplitNames(const char* names, size_t n) {
-  std::vector<std::string> v;
-  for (size_t i = 0; i < n; i++) {
-    v.emplace_back(names);
-    names += v.back().size() + 1;
-  }
-  return v;
 }
 
 }  // namespace keelstate
@@ -317,15 +193,19 @@ extern "C" {
 
 int64_t ks_live_objects(void) { return live_objects.load(); }
 
-ks_driver* ks_driver_new(const ks_driver_options* o) {
+int ks_supports_compression(int type) {
+  static const auto all = rocksdb::GetSupportedCompressions();
+  return std::find(all.begin(), all.end(), type) != all.end();
+}
+
+ks_driver* ks_driver_new(size_t cache_bytes, size_t write_buffer_bytes) {
   auto d = std::make_unique<ks_driver>();
-  d->options = *o;
   rocksdb::LRUCacheOptions c;
-  c.capacity = o->cache_bytes;
+  c.capacity = cache_bytes;
   c.high_pri_pool_ratio = 0.3;
   d->cache = rocksdb::NewLRUCache(c);
   // Memtables are charged to the cache, so that both share one budget.
-  d->buffers = std::make_shared<rocksdb::WriteBufferManager>(o->write_buffer_bytes, d->cache);
+  d->buffers = std::make_shared<rocksdb::WriteBufferManager>(write_buffer_bytes, d->cache);
   return d.release();
 }
 
@@ -343,160 +223,79 @@ static void Join(const std::vector<std::string>& v, char** names, size_t* len) {
   std::memcpy(*names, all.data(), all.size());
 }
 
-ks_status ks_list_families(const char* dir, char** names, size_t* len) {
+ks_store* ks_store_new(ks_driver* d, const char* dir, void* options) {
+  auto s = new ks_store();
+  rocksdb::Options& o = OptionsOf(options);
+  o.write_buffer_manager = d->buffers;
+  o.file_checksum_gen_factory = rocksdb::GetFileChecksumGenCrc32cFactory();
+  o.info_log = NewLog(dir);
+  o.listeners.push_back(s->watch);
+  return s;
+}
+
+void ks_store_attach(ks_store* s, void* db) {
+  s->db = DatabaseOf(db);
+  s->watch->db.store(s->db);
+}
+
+void ks_interrupt(ks_store* s) { s->interrupted.store(true); }
+
+ks_status ks_shutdown(ks_store* s) {
+  return Guarded([&] { return FromRocks(s->db->Close()); });
+}
+
+void ks_store_free(ks_store* s) { delete s; }
+
+ks_family* ks_family_new(ks_driver* d, ks_family_options fo, void* options) {
+  auto f = new ks_family();
+  f->options = fo;
+  f->switches->use.store(fo.use);
+  f->switches->filter.store(fo.filter);
+  rocksdb::Options& o = OptionsOf(options);
+  if (fo.group_width != 0) o.prefix_extractor = NewPrefix(fo.group_width);
+  o.merge_operator = NewMerge(fo.merge);
+  o.memtable_factory = NewMemtables(f->switches, o.write_buffer_size);
+  o.table_factory = NewTables(f->switches, d->cache, *o.table_factory->GetOptions<rocksdb::BlockBasedTableOptions>());
+  return f;
+}
+
+void ks_family_attach(ks_store* s, ks_family* f, void* handle) {
+  f->db = s->db;
+  f->handle = FamilyOf(handle);
+  std::lock_guard<std::mutex> lock(s->mu);
+  s->families[f->options.id] = f;
+}
+
+void ks_family_detach(ks_store* s, ks_family* f) {
+  std::lock_guard<std::mutex> lock(s->mu);
+  s->families.erase(f->options.id);
+}
+
+void ks_family_free(ks_family* f) { delete f; }
+void ks_family_set_use(ks_family* f, uint8_t use) { f->switches->use.store(use); }
+void ks_family_set_filter(ks_family* f, uint8_t mode) { f->switches->filter.store(mode); }
+
+ks_status ks_unpack_batch(ks_store* s, const char* packed, size_t len, rocksdb_writebatch_t* batch) {
   return Guarded([&] {
-    std::vector<std::string> v;
-    Status st = rocksdb::DB::ListColumnFamilies(rocksdb::DBOptions(), dir, &v);
-    if (!st.ok()) return FromRocks(st);
-    Join(v, names, len);
-    return OK();
+    ks_status failed = s->watch->Error();
+    if (failed.code != KS_OK) return failed;
+    BatchOf(batch).Clear();
+    return Build(s, packed, len, &BatchOf(batch));
   });
 }
 
-ks_status ks_open(ks_driver* d, const char* dir, int read_only, const ks_family_options* o, const char* names,
-                  size_t n, ks_family** families, ks_store** out) {
+ks_status ks_flush(ks_store* s, ks_family** families, size_t n) {
   return Guarded([&] {
-    auto s = std::make_unique<ks_store>();
-    s->driver = d;
-    s->watch = std::make_shared<Watch>();
-    std::vector<rocksdb::ColumnFamilyDescriptor> descriptors;
-    std::vector<std::shared_ptr<Switches>> switches;
-    std::vector<std::string> split = SplitNames(names, n);
-    for (size_t i = 0; i < n; i++) {
-      switches.push_back(NewSwitches(o[i]));
-      descriptors.emplace_back(split[i], FamilyOptions(*d, o[i], switches[i]));
-    }
+    ks_status failed = s->watch->Error();
+    if (failed.code != KS_OK) return failed;
     std::vector<rocksdb::ColumnFamilyHandle*> handles;
-    rocksdb::DB* db = nullptr;
-    rocksdb::DBOptions dbo = DatabaseOptions(*d, dir, s->watch);
-    Status st = read_only ? rocksdb::DB::OpenForReadOnly(dbo, dir, descriptors, &handles, &db)
-                          : rocksdb::DB::Open(dbo, dir, descriptors, &handles, &db);
-    if (!st.ok()) return FromRocks(st);
-    s->db.reset(db);
-    s->watch->db.store(db);
-    for (size_t i = 0; i < n; i++) {
-      auto f = std::make_shared<Family>(db, handles[i], o[i], switches[i]);
-      s->families[o[i].id] = f;
-      families[i] = new ks_family(f);
-    }
-    *out = s.release();
-    return OK();
-  });
-}
-
-void ks_interrupt(ks_store* s) {
-  s->interrupted.store(true);
-  s->db->DisableManualCompaction();
-  rocksdb::CancelAllBackgroundWork(s->db.get(), false);
-}
-
-ks_status ks_close(ks_store* s) {
-  return Guarded([&] {
-    std::unique_ptr<ks_store> owned(s);
-    s->families.clear();
-    return FromRocks(s->db->Close());
-  });
-}
-
-ks_status ks_create_family(ks_store* s, const ks_family_options* o, const char* name, ks_family** out) {
-  return Guarded([&] {
-    auto switches = NewSwitches(*o);
-    rocksdb::ColumnFamilyHandle* h = nullptr;
-    std::lock_guard<std::mutex> flushing(s->flush_mu);
-    ks_status failed = s->watch->Error();
-    if (failed.code != KS_OK) return failed;
-    Status st = s->db->CreateColumnFamily(FamilyOptions(*s->driver, *o, switches), name, &h);
-    if (!st.ok()) return ManifestFailed(s, st);
-    auto f = std::make_shared<Family>(s->db.get(), h, *o, switches);
-    *out = new ks_family(f);
-    std::lock_guard<std::mutex> lock(s->mu);
-    s->families[o->id] = std::move(f);
-    return OK();
-  });
-}
-
-ks_status ks_drop_family(ks_store* s, uint32_t id) {
-  return Guarded([&] {
-    std::shared_ptr<Family> f;
-    {
-      std::lock_guard<std::mutex> lock(s->mu);
-      auto it = s->families.find(id);
-      if (it == s->families.end()) return OK();
-      f = it->second;
-    }
-    ks_status failed = s->watch->Error();
-    if (failed.code != KS_OK) return failed;
-    Status st = s->db->DropColumnFamily(f->handle);
-    if (!st.ok()) return ManifestFailed(s, st);
-    std::lock_guard<std::mutex> lock(s->mu);
-    s->families.erase(id);
-    return OK();
-  });
-}
-
-void ks_family_release(ks_family* f) { delete f; }
-void ks_family_set_use(ks_family* f, uint8_t use) { f->family->switches->use.store(use); }
-void ks_family_set_filter(ks_family* f, uint8_t mode) { f->family->switches->filter.store(mode); }
-
-ks_status ks_write(ks_store* s, const char* batch, size_t len) {
-  return Guarded([&] {
-    ks_status st = s->watch->Error();
-    if (st.code != KS_OK) return st;
-    rocksdb::WriteBatch wb(len + 64);
-    st = Build(s, batch, len, &wb);
-    if (st.code != KS_OK || wb.Count() == 0) return st;
-    rocksdb::WriteOptions wo;
-    wo.disableWAL = true;
-    std::lock_guard<Turns> whole(s->batches);
-    Status written = s->db->Write(wo, &wb);
-    if (written.ok()) return OK();
-    // One that waited for a compaction says only that it did not wait any longer.
-    st = s->watch->Error();
-    return st.code != KS_OK ? st : FromRocks(written);
-  });
-}
-
-// NothingInMemory fails if a family has entries that are not in its files, which
-// is only right after a flush beside which nobody writes.
-static ks_status NothingInMemory(ks_store* s) {
-  using Properties = rocksdb::DB::Properties;
-  for (auto& f : Live(s)) {
-    for (auto& name : {Properties::kNumEntriesActiveMemTable, Properties::kNumImmutableMemTable}) {
-      uint64_t n = 0;
-      if (s->db->GetIntProperty(f->handle, name, &n) && n == 0) continue;
-      return MakeStatus(KS_INTERNAL, "a flush left " + std::to_string(n) + " of " + name + " in family " +
-                                         std::to_string(f->options.id));
-    }
-  }
-  return OK();
-}
-
-ks_status ks_flush(ks_store* s) {
-  return Guarded([&] {
-    std::lock_guard<std::mutex> flushing(s->flush_mu);
-    return FlushAll(s);
-  });
-}
-
-ks_status ks_checkpoint(ks_store* s, const char* dir) {
-  return Guarded([&] {
-    rocksdb::Checkpoint* raw = nullptr;
-    Status st = rocksdb::Checkpoint::Create(s->db.get(), &raw);
-    std::unique_ptr<rocksdb::Checkpoint> c(raw);
-    if (!st.ok()) return FromRocks(st);
-    std::lock_guard<std::mutex> flushing(s->flush_mu);
-    // Most is flushed beside the writer, which then waits for little.
-    ks_status flushed = FlushAll(s);
-    if (flushed.code != KS_OK) return flushed;
-    std::lock_guard<Turns> whole(s->batches);
-    // The rest too: RocksDB's own flush, which there is a log size of 0 for, would
-    // wait for as long as it would make writes slow, and they wait for it (RO9).
-    flushed = FlushAll(s);
-    if (flushed.code != KS_OK) return flushed;
-    st = c->CreateCheckpoint(dir, 0);
-    if (!st.ok()) return FromRocks(st);
-    ks_status failed = s->watch->Error();
-    return failed.code != KS_OK ? failed : NothingInMemory(s);
+    for (size_t i = 0; i < n; i++) handles.push_back(families[i]->handle);
+    rocksdb::FlushOptions fo;
+    fo.wait = true;
+    fo.allow_write_stall = true;
+    Status st = s->db->Flush(fo, handles);
+    // After a background error RocksDB may report success without having waited.
+    return st.ok() ? s->watch->Error() : FromRocks(st);
   });
 }
 
@@ -529,28 +328,16 @@ ks_status ks_verify_file(ks_store* s, const char* path) {
   });
 }
 
+void ks_latch_error(ks_store* s, const char* text) { s->watch->Latch(text); }
 ks_status ks_background_error(ks_store* s) { return s->watch->Error(); }
 uint64_t ks_last_flush_micros(ks_store* s) { return s->watch->last_flush_micros.load(); }
-uint64_t ks_flush_count(ks_store* s) { return s->watch->flushes.load(); }
 
-ks_status ks_stats(ks_family* ref, ks_family_stats* out) {
-  return Guarded([&] {
-    const Family& f = *ref->family;
-    auto get = [&](const std::string& name) {
-      uint64_t v = 0;
-      return f.db->GetIntProperty(f.handle, name, &v) ? v : 0;
-    };
-    out->keys = get(rocksdb::DB::Properties::kEstimateNumKeys);
-    out->disk_bytes = get(rocksdb::DB::Properties::kLiveSstFilesSize);
-    out->memtable_bytes = get(rocksdb::DB::Properties::kSizeAllMemTables);
-    out->pending_compaction = get(rocksdb::DB::Properties::kEstimatePendingCompactionBytes);
-    out->write_stopped = get(rocksdb::DB::Properties::kIsWriteStopped);
-    out->delayed_rate = get(rocksdb::DB::Properties::kActualDelayedWriteRate);
-    std::string files;
-    f.db->GetProperty(f.handle, rocksdb::DB::Properties::kNumFilesAtLevelPrefix + "0", &files);
-    out->level0_files = strtoull(files.c_str(), nullptr, 10);
-    return OK();
-  });
+char* ks_describe_for_test(void* options, void* db, void* family, void* snapshot, void* batch) {
+  const std::string text = std::to_string(OptionsOf(options).write_buffer_size) + " " + DatabaseOf(db)->GetName() +
+                           " " + FamilyOf(family)->GetName() + " " +
+                           std::to_string(SnapshotOf(snapshot)->GetSequenceNumber()) + " " +
+                           std::to_string(BatchOf(batch).Count());
+  return strdup(text.c_str());
 }
 
 }  // extern "C"

@@ -1,6 +1,5 @@
 package rocks
 
-// #include <stdlib.h>
 // #include "native.h"
 import "C"
 
@@ -9,7 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"unsafe"
+
+	"github.com/linxGnu/grocksdb"
 
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/internal/base"
@@ -46,51 +46,19 @@ func isFresh(dir string) (bool, error) {
 }
 
 func listFamilies(dir string) ([]string, error) {
-	cdir := C.CString(dir)
-	defer C.free(unsafe.Pointer(cdir))
-	var names *C.char
-	var n C.size_t
-	if err := take(C.ks_list_families(cdir, &names, &n)); err != nil {
-		return nil, fmt.Errorf("listing column families: %w", err)
+	options := grocksdb.NewDefaultOptions()
+	defer options.Destroy()
+	names, err := grocksdb.ListColumnFamilies(options, dir)
+	if err != nil {
+		return nil, fmt.Errorf("listing column families: %w", classify(err))
 	}
-	defer C.free(unsafe.Pointer(names))
-	all := string(unsafe.Slice((*byte)(unsafe.Pointer(names)), int(n)))
-	return strings.Split(strings.TrimSuffix(all, "\x00"), "\x00"), nil
-}
-
-func (d *Driver) nativeOptions(f engine.FamilyID, o engine.FamilyOptions) (C.ks_family_options, error) {
-	c := C.ks_family_options{
-		id:          C.uint32_t(f),
-		use:         C.uint8_t(o.Use),
-		merge:       C.uint8_t(o.Merge),
-		group_width: C.uint8_t(o.GroupWidth),
-		filter:      C.uint8_t(FilterWholeKey),
-	}
-	if d.options.FilterOf != nil {
-		mode := d.options.FilterOf(f, o)
-		if mode > FilterPrefix || mode == FilterPrefix && o.GroupWidth == 0 {
-			return c, base.Invalid(fmt.Sprintf("FilterOf(%d)", f), "a family without a prefix takes none or whole keys")
-		}
-		c.filter = C.uint8_t(mode)
-	}
-	if d.options.BufferOf != nil {
-		n := d.options.BufferOf(f)
-		if n != 0 && n < minBufferBytes {
-			return c, base.Invalid(fmt.Sprintf("BufferOf(%d)", f), "at least 64 KiB")
-		}
-		c.buffer_bytes = C.uint64_t(n)
-	}
-	return c, nil
+	return names, nil
 }
 
 func (d *Driver) openFamilies(dir, abs string, names []string, readOnly bool) (*Store, error) {
-	type parsed struct {
-		id engine.FamilyID
-		o  engine.FamilyOptions
-	}
-	list := make([]parsed, len(names))
+	list := make([]*family, len(names))
+	options := make([]*grocksdb.Options, len(names))
 	seen := make(map[engine.FamilyID]string)
-	native := make([]C.ks_family_options, len(names))
 	for i, name := range names {
 		id, o, err := parseFamilyName(name)
 		if err != nil {
@@ -99,30 +67,37 @@ func (d *Driver) openFamilies(dir, abs string, names []string, readOnly bool) (*
 		if other, twice := seen[id]; twice {
 			return nil, fmt.Errorf("column families %s and %s of one id: %w", other, name, base.ErrCorrupt)
 		}
-		seen[id], list[i] = name, parsed{id, o}
-		if native[i], err = d.nativeOptions(id, o); err != nil {
+		seen[id] = name
+		if list[i], options[i], err = d.newFamily(id, o); err != nil {
 			return nil, err
 		}
+		defer list[i].release()
+		defer options[i].Destroy()
 	}
 	if _, ok := seen[engine.MetaFamily]; !ok {
 		return nil, fmt.Errorf("no metadata family: %w", base.ErrCorrupt)
 	}
-	cdir, cnames := C.CString(dir), C.CString(strings.Join(names, "\x00")+"\x00")
-	defer C.free(unsafe.Pointer(cdir))
-	defer C.free(unsafe.Pointer(cnames))
-	refs := make([]*C.ks_family, len(names))
-	var c *C.ks_store
-	ro := C.int(0)
-	if readOnly {
-		ro = 1
-	}
-	if err := take(C.ks_open(d.c, cdir, ro, &native[0], cnames, C.size_t(len(names)), &refs[0], &c)); err != nil {
+	c, dbOptions, err := d.databaseOptions(dir)
+	if err != nil {
 		return nil, err
 	}
+	defer dbOptions.Destroy()
 	s := &Store{driver: d, dir: dir, abs: abs, c: c, gate: newGate(), closing: make(chan struct{})}
+	var handles []*grocksdb.ColumnFamilyHandle
+	if readOnly {
+		s.db, handles, err = grocksdb.OpenDbForReadOnlyColumnFamilies(dbOptions, dir, names, options, false)
+	} else {
+		s.db, handles, err = grocksdb.OpenDbColumnFamilies(dbOptions, dir, names, options)
+	}
+	if err != nil {
+		C.ks_store_free(c)
+		return nil, classify(err)
+	}
+	C.ks_store_attach(c, *cHandle(s.db))
+	s.writer.init()
 	fs := make(families, len(names))
-	for i, p := range list {
-		fs[p.id] = newFamily(p.id, p.o, refs[i])
+	for i, f := range list {
+		fs[f.id] = s.attach(f, handles[i])
 	}
 	s.families.Store(&fs)
 	s.mu.views = make(map[*view]struct{})

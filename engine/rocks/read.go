@@ -59,7 +59,7 @@ func (s *Store) DurableGet(key []byte) ([]byte, bool, error) {
 	return s.get(*s.families.Load(), engine.MetaFamily, nil, key, true)
 }
 
-func (s *Store) get(fs families, id engine.FamilyID, at *C.ks_snapshot, key []byte, persisted bool) ([]byte, bool, error) {
+func (s *Store) get(fs families, id engine.FamilyID, at *C.rocksdb_snapshot_t, key []byte, persisted bool) ([]byte, bool, error) {
 	f, err := s.enterFamily(fs, id)
 	if err != nil {
 		return nil, false, fmt.Errorf("getting key: %w", err)
@@ -94,7 +94,7 @@ func (s *Store) MultiGet(id engine.FamilyID, keys [][]byte) ([][]byte, error) {
 	return s.multiGet(*s.families.Load(), id, nil, keys)
 }
 
-func (s *Store) multiGet(fs families, id engine.FamilyID, at *C.ks_snapshot, keys [][]byte) ([][]byte, error) {
+func (s *Store) multiGet(fs families, id engine.FamilyID, at *C.rocksdb_snapshot_t, keys [][]byte) ([][]byte, error) {
 	f, err := s.enterFamily(fs, id)
 	if err != nil {
 		return nil, fmt.Errorf("getting %d keys: %w", len(keys), err)

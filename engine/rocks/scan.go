@@ -44,7 +44,7 @@ func (s *Store) Scan(id engine.FamilyID, lo, hi []byte, o engine.ScanOptions) en
 	return s.scan(*s.families.Load(), id, nil, lo, hi, o)
 }
 
-func (s *Store) scan(fs families, id engine.FamilyID, at *C.ks_snapshot, lo, hi []byte, o engine.ScanOptions) engine.Iterator {
+func (s *Store) scan(fs families, id engine.FamilyID, at *C.rocksdb_snapshot_t, lo, hi []byte, o engine.ScanOptions) engine.Iterator {
 	f, err := s.enterFamily(fs, id)
 	if err != nil {
 		return engine.FailedIterator(fmt.Errorf("scanning: %w", err))

@@ -78,10 +78,8 @@ func (s *Store) room(need uint64) error {
 func (s *Store) memtableBytes() (n uint64) {
 	for id := range *s.families.Load() {
 		_ = s.inFamily(id, "reading figures", func(f *family) error {
-			var c C.ks_family_stats
-			err := take(C.ks_stats(f.ref, &c))
-			n += uint64(c.memtable_bytes)
-			return err
+			n += s.property(f, propMemtableBytes)
+			return nil
 		}) // a family that was dropped just now has no figures
 	}
 	return n

@@ -1,9 +1,6 @@
 package rocks
 
-// #include <stdlib.h>
 // #include "native.h"
-// #cgo noescape ks_write
-// #cgo nocallback ks_write
 import "C"
 
 import (
@@ -15,7 +12,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
-	"unsafe"
+
+	"github.com/linxGnu/grocksdb"
 
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/engine/internal/durable"
@@ -28,6 +26,7 @@ type Store struct {
 	driver *Driver
 	dir    string
 	abs    string // the driver's claim; empty in Verify
+	db     *grocksdb.DB
 	c      *C.ks_store
 	gate   *gate
 	// closing is closed when Close begins: a write waits for space no longer.
@@ -35,6 +34,12 @@ type Store struct {
 	// families are the live ones; replaced by EnsureFamily and DropFamily, which
 	// belong to the one writer.
 	families atomic.Pointer[families]
+
+	// flushing is held from the choice of the families to the end of a flush, and
+	// while a family is created: a family that a flush leaves out must hold no data
+	// (RO1). It is taken before the writer's lock.
+	flushing sync.Mutex
+	writer   writer
 
 	mu struct {
 		sync.Mutex
@@ -75,27 +80,24 @@ func (s *Store) EnsureFamily(id engine.FamilyID, o engine.FamilyOptions) error {
 		}
 		return nil
 	}
-	native, err := s.driver.nativeOptions(id, o)
+	f, options, err := s.driver.newFamily(id, o)
 	if err != nil {
 		return fmt.Errorf("ensuring family %d: %w", id, err)
 	}
-	name := C.CString(familyName(id, o))
-	defer C.free(unsafe.Pointer(name))
-	var ref *C.ks_family
+	defer f.release()
+	defer options.Destroy()
 	create := func() error {
 		// Not even tried where it could meet the end of the disk: RocksDB with its
 		// assertions, which is Debian's, aborts the process when the MANIFEST does.
 		if err := s.room(familyRoom); err != nil {
 			return err
 		}
-		return take(C.ks_create_family(s.c, &native, name, &ref))
+		return s.createFamily(f, options)
 	}
 	if err := s.waitForSpace(create); err != nil {
 		return fmt.Errorf("creating family %d: %w", id, err)
 	}
 	failpoint.Hit("rocks.create-family.end")
-	next := fs.with(newFamily(id, o, ref))
-	s.families.Store(&next)
 	return nil
 }
 
@@ -127,11 +129,10 @@ func (s *Store) DropFamily(id engine.FamilyID) error {
 	if f == nil {
 		return nil
 	}
-	if err := s.orReopen(take(C.ks_drop_family(s.c, C.uint32_t(id)))); err != nil {
+	if err := s.orReopen(s.dropFamily(f)); err != nil {
 		return fmt.Errorf("dropping family %d: %w", id, err)
 	}
-	next := fs.without(id)
-	s.families.Store(&next)
+	s.publish(fs.without(id))
 	s.retire(f)
 	return nil
 }
@@ -174,7 +175,7 @@ func (s *Store) reap() {
 		for it := range iters {
 			C.ks_iter_free(it.c)
 		}
-		C.ks_family_release(f.ref)
+		f.release()
 	}
 }
 
@@ -205,7 +206,7 @@ func (s *Store) Write(b *engine.Batch) error {
 	if len(p) == 0 {
 		return nil
 	}
-	write := func() error { return take(C.ks_write(s.c, chars(p), C.size_t(len(p)))) }
+	write := func() error { return s.writePacked(p) }
 	if err := s.waitForSpace(write); err != nil {
 		return fmt.Errorf("writing batch of %d operations: %w", b.Len(), err)
 	}
@@ -221,7 +222,7 @@ func (s *Store) Flush() error {
 	if err := failpoint.Err("rocks.flush.begin"); err != nil {
 		return fmt.Errorf("flushing store %s: %w", s.dir, err)
 	}
-	if err := s.orReopen(take(C.ks_flush(s.c))); err != nil {
+	if err := s.orReopen(s.flush()); err != nil {
 		return fmt.Errorf("flushing store %s: %w", s.dir, err)
 	}
 	failpoint.Hit("rocks.flush.end")
@@ -284,9 +285,7 @@ func (s *Store) checkpoint(dir string) error {
 }
 
 func (s *Store) makeCheckpoint(dir string) error {
-	cdir := C.CString(dir)
-	defer C.free(unsafe.Pointer(cdir))
-	if err := s.orReopen(take(C.ks_checkpoint(s.c, cdir))); err != nil {
+	if err := s.orReopen(s.linkFiles(dir)); err != nil {
 		return err
 	}
 	failpoint.Hit("rocks.checkpoint.files-linked")
@@ -299,7 +298,7 @@ func (s *Store) Compact() error {
 		return err
 	}
 	defer s.gate.leave()
-	if err := s.orReopen(take(C.ks_compact(s.c))); err != nil {
+	if err := s.orReopen(s.compact()); err != nil {
 		return fmt.Errorf("compacting store %s: %w", s.dir, err)
 	}
 	return nil
@@ -350,17 +349,7 @@ func (s *Store) Stats() engine.Stats {
 	st.ByFamilyBytes = make(map[engine.FamilyID]uint64)
 	for id := range *s.families.Load() {
 		_ = s.inFamily(id, "reading figures", func(f *family) error {
-			var c C.ks_family_stats
-			if err := take(C.ks_stats(f.ref, &c)); err != nil {
-				return err
-			}
-			st.Keys += uint64(c.keys)
-			st.DiskBytes += uint64(c.disk_bytes)
-			st.MemtableBytes += uint64(c.memtable_bytes)
-			st.PendingCompact += uint64(c.pending_compaction)
-			st.Level0Files += int(c.level0_files)
-			st.WriteStalled = st.WriteStalled || c.write_stopped != 0 || c.delayed_rate != 0
-			st.ByFamilyBytes[id] = uint64(c.disk_bytes)
+			s.addStats(&st, f)
 			return nil
 		}) // a family that was dropped just now has no figures
 	}

@@ -8,6 +8,8 @@ import (
 	"encoding/binary"
 	"unsafe"
 
+	"github.com/linxGnu/grocksdb"
+
 	"github.com/keelstate/keelstate/engine"
 )
 
@@ -54,4 +56,11 @@ func trimNative() { C.ks_trim_for_test() }
 func holdCompactions() (release func()) {
 	C.ks_hold_compactions_for_test(1)
 	return func() { C.ks_hold_compactions_for_test(0) }
+}
+
+// nativeDescribe reads one fact about each object in C++, through its C handle.
+func nativeDescribe(o *grocksdb.Options, db *grocksdb.DB, f *grocksdb.ColumnFamilyHandle, v *grocksdb.Snapshot, b *grocksdb.WriteBatch) string {
+	text := C.ks_describe_for_test(*cHandle(o), *cHandle(db), *cHandle(f), *cHandle(v), *cHandle(b))
+	defer C.free(unsafe.Pointer(text))
+	return C.GoString(text)
 }

@@ -6,6 +6,8 @@ import "C"
 import (
 	"fmt"
 
+	"github.com/linxGnu/grocksdb"
+
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/internal/base"
 )
@@ -13,7 +15,8 @@ import (
 // view is a RocksDB snapshot with the families of its instant.
 type view struct {
 	store    *Store
-	c        *C.ks_snapshot
+	snapshot *grocksdb.Snapshot
+	c        *C.rocksdb_snapshot_t // the C handle of snapshot
 	families families
 	number   uint64
 	gate     *gate // entered by reads, shut by Close
@@ -29,7 +32,9 @@ func (s *Store) NewView() (engine.View, error) {
 	defer s.mu.Unlock()
 	s.mu.newest++
 	v := &view{store: s, families: *s.families.Load(), number: s.mu.newest, gate: newGate()}
-	v.c = C.ks_snapshot_new(s.c)
+	v.snapshot = s.db.NewSnapshot()
+	v.c = (*C.rocksdb_snapshot_t)(*cHandle(v.snapshot))
+	liveHandles.Add(1)
 	s.mu.views[v] = struct{}{}
 	return v, nil
 }
@@ -50,8 +55,13 @@ func (v *view) Close() {
 		return
 	}
 	v.gate.shut()
-	C.ks_snapshot_release(v.c)
+	v.release()
 	s.reapDropped()
+}
+
+func (v *view) release() {
+	v.store.db.ReleaseSnapshot(v.snapshot)
+	liveHandles.Add(-1)
 }
 
 func (v *view) enter() error {

@@ -1,0 +1,52 @@
+package rocks
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"syscall"
+
+	"github.com/keelstate/keelstate/internal/base"
+)
+
+const ioError = "IO error: "
+
+// statusClasses maps RocksDB statuses to error classes; the first match wins. The
+// C API gives only a status's text, which starts with its code and subcode. The
+// rest can hold any path, so only the start is compared.
+var statusClasses = []struct {
+	prefix string
+	class  error
+}{
+	{"Corruption: ", base.ErrCorrupt},
+	{ioError + "No space left on device", errors.Join(base.ErrDiskFailed, syscall.ENOSPC)},
+	// RocksDB opens only files that its own files name, so a missing one is corruption.
+	{ioError + "No such file or directory", base.ErrCorrupt},
+	{"NotFound: No such file or directory", base.ErrCorrupt},
+	{ioError + "lock hold by current process", base.ErrConflict},
+	{ioError + "While lock file", base.ErrConflict},
+	{ioError, base.ErrDiskFailed},
+	{"Shutdown in progress: ", base.ErrClosed},
+	{"Result incomplete: Manual compaction paused", base.ErrClosed},
+	{"Result incomplete: ", context.Canceled},
+	{"Column family dropped: ", base.ErrNotFound},
+	{"Invalid argument: ", base.ErrInvalid},
+	{"Not implemented: ", base.ErrUnsupported},
+}
+
+func classOf(status string) error {
+	for _, c := range statusClasses {
+		if strings.HasPrefix(status, c.prefix) {
+			return c.class
+		}
+	}
+	return base.ErrInternal
+}
+
+// classify gives an error of grocksdb its class. It passes nil through.
+func classify(err error) error {
+	if err == nil {
+		return nil
+	}
+	return &nativeError{message: err.Error(), cause: classOf(err.Error())}
+}
