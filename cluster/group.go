@@ -92,7 +92,9 @@ type poller interface {
 // hooks are what differs between the system group and a shard replica.
 type groupHooks struct {
 	fsm   raft.FSM
-	snaps raft.SnapshotStore
+	snaps checkedSnapshots
+	// giveUp has the replica rebuilt from its peers; may be nil.
+	giveUp func(error)
 	// prepare fetches the files of a snapshot before Raft sees it; may be nil.
 	prepare func(ctx context.Context, meta transport.SnapshotMeta, manifest []byte, from base.NodeID) error
 	// refused is told why a replica elsewhere did not take a snapshot; may be nil.
@@ -133,6 +135,9 @@ func (g *group) raftConfig() *raft.Config {
 // start opens the transport of the group and starts raft on it. bootstrap is
 // the first configuration if this replica founds the group; nil elsewhere.
 func (g *group) start(t *transport.Transport, h groupHooks, bootstrap *raft.Configuration) error {
+	if err := g.alignLog(h.snaps); err != nil {
+		return fmt.Errorf("starting group %s: %w", g.id, err)
+	}
 	conf := g.raftConfig()
 	logs := raftlog.NewStoppingStore(g.log, g.stop)
 	if bootstrap != nil {
@@ -154,7 +159,7 @@ func (g *group) start(t *transport.Transport, h groupHooks, bootstrap *raft.Conf
 	}
 	g.wire, g.changed, g.applied, g.stopped = wire, h.changed, h.applied, h.stopped
 	g.ended, g.end = context.WithCancel(context.Background())
-	r, err := newRaft(conf, h.fsm, quietLogs{logs, g}, quietTerms{g.guard, g}, h.snaps, wire)
+	r, err := newRaft(conf, h.fsm, snapshotLogs{quietLogs{logs, g}, h.snaps}, quietTerms{g.guard, g}, h.snaps, wire)
 	if err != nil {
 		g.end()
 		return errors.Join(fmt.Errorf("starting raft of group %s: %w", g.id, err), wire.Close())
@@ -172,6 +177,7 @@ func (g *group) start(t *transport.Transport, h groupHooks, bootstrap *raft.Conf
 	g.spawn(func() { g.watchOffice(h.takeOffice) })
 	g.spawn(g.watchLeader)
 	g.spawn(g.watchPulse)
+	g.spawn(func() { g.watchSnapshot(h.snaps, h.giveUp) })
 	return nil
 }
 
@@ -182,14 +188,11 @@ func (g *group) snapshotOver(snaps raft.SnapshotStore, index uint64) (uint64, er
 	if err != nil || first != 0 && first <= index {
 		return 0, err
 	}
-	own, err := snaps.List()
-	if err != nil {
-		return 0, fmt.Errorf("listing the snapshots of %s: %w", g.id, err)
+	own, err := g.restoredIndex(snaps)
+	if err != nil || own < index {
+		return 0, err
 	}
-	if len(own) == 0 || own[0].Index < index {
-		return 0, nil
-	}
-	return own[0].Index, nil
+	return own, nil
 }
 
 // hasSnapshot says whether raft must not get a snapshot that a leader sends,
@@ -201,11 +204,11 @@ func (g *group) hasSnapshot(snaps raft.SnapshotStore, m transport.SnapshotMeta) 
 	if m.Term < g.guard.HighestTerm() {
 		return false, nil // raft refuses it and tells the sender of the newer term
 	}
-	own, err := snaps.List()
+	own, err := g.restoredIndex(snaps)
 	if err != nil {
-		return false, fmt.Errorf("listing the snapshots of %s: %w", g.id, err)
+		return false, err
 	}
-	if len(own) > 0 && m.LastIndex <= own[0].Index {
+	if m.LastIndex <= own {
 		return true, nil
 	}
 	last, err := g.log.LastIndex()

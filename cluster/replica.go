@@ -121,7 +121,7 @@ func (n *Node) openReplica(rec *meta.Shard, self meta.Replica) (_ *replica, err 
 		}
 	}
 	failpoint.Hit("cluster.replica.noted")
-	err = r.openStore()
+	err = missingAsCorrupt(r.openStore())
 	if err == nil {
 		failpoint.Hit("cluster.replica.store-open")
 		err = r.seed(rec, self)
@@ -140,7 +140,7 @@ func (n *Node) openReplica(rec *meta.Shard, self meta.Replica) (_ *replica, err 
 	r.writes = newProposer(r.propose, r.stampEntry, r.await, r.metrics)
 	err = r.group.start(n.transport, groupHooks{
 		fsm:   raftfsm.NewAdapter(r.machine, raftfsm.Hooks{Snapshot: r.snapshotFSM, Restore: r.restoreFSM}),
-		snaps: r.snaps, prepare: r.prepareSnapshot, refused: r.snapshotRefused, takeOffice: r.takeOffice, changed: n.poke, stopped: r.stopped,
+		snaps: r.snaps, giveUp: r.giveUp, prepare: r.prepareSnapshot, refused: r.snapshotRefused, takeOffice: r.takeOffice, changed: n.poke, stopped: r.stopped,
 		applied: func() uint64 { index, _ := r.machine.Applied(); return index },
 	}, firstConfiguration(rec, self))
 	if err != nil {
@@ -233,7 +233,7 @@ func (r *replica) openStore() error {
 func (r *replica) openMachine(name string) error {
 	store, err := r.node.opts.Driver.Open(filepath.Join(r.dir, name))
 	if err != nil {
-		return fmt.Errorf("opening %s: %w", name, err)
+		return fmt.Errorf("opening %s: %w", name, missingAsCorrupt(err))
 	}
 	r.machine, err = raftfsm.Open(store, raftfsm.Options{OnFatal: r.machineFailed, OnBarrier: r.barrierPassed, OnRollback: r.rollBack})
 	if err != nil {
@@ -305,7 +305,7 @@ func (r *replica) checkRestart() error {
 		snapIndex, engineIndex = rmeta.Index, manifest.Index
 		if applied, _ := r.machine.Applied(); engineIndex > applied {
 			r.logger.Warn("the newest snapshot holds more than the store; rebuilding from it", "applied", applied, "snapshot", engineIndex)
-			if err := r.installStore(manifest, files); err != nil {
+			if err := r.rebuildStore(manifest, files); err != nil {
 				return err
 			}
 		}

@@ -30,6 +30,9 @@ func (r *replica) snapshotFSM() (raft.FSMSnapshot, error) {
 	if err := failpoint.Err("cluster.snapshot.begin"); err != nil {
 		return nil, err
 	}
+	if err := r.snaps.makeDirs(); err != nil {
+		return nil, err
+	}
 	dir := filepath.Join(r.snaps.incoming(), fmt.Sprintf("tmp-%d", time.Now().UnixNano()))
 	finish, err := store.BeginCheckpoint(dir)
 	if err != nil {

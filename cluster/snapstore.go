@@ -82,10 +82,8 @@ func openSnapStore(dir string, logger *slog.Logger, remove func(path string) err
 	s := &snapStore{dir: dir, logger: logger, hashes: snapshot.NewHashCache(), remove: remove}
 	s.mu.served = map[string]time.Time{}
 	s.mu.busy = map[string]int{}
-	for _, d := range []string{s.incoming(), s.snapshots()} {
-		if err := os.MkdirAll(d, 0o750); err != nil {
-			return nil, fmt.Errorf("opening snapshot store: %w", err)
-		}
+	if err := s.makeDirs(); err != nil {
+		return nil, err
 	}
 	// What a crash left unfinished under a temporary name was never visible; of
 	// what was being fetched the newest is kept, to be resumed.
@@ -100,6 +98,16 @@ func openSnapStore(dir string, logger *slog.Logger, remove func(path string) err
 		return nil, fmt.Errorf("opening snapshot store: %w", err)
 	}
 	return s, nil
+}
+
+// makeDirs creates the store's directories where they are missing.
+func (s *snapStore) makeDirs() error {
+	for _, d := range []string{s.incoming(), s.snapshots()} {
+		if err := os.MkdirAll(d, 0o750); err != nil {
+			return fmt.Errorf("opening snapshot store: %w", err)
+		}
+	}
+	return nil
 }
 
 // removeExcept removes the entries of a directory that are not to be kept.
@@ -307,8 +315,9 @@ func (s *snapStore) filesOf(sum string) (string, error) {
 	return "", fmt.Errorf("snapshot with manifest %.12s: %w", sum, base.ErrNotFound)
 }
 
-// reap removes all but the newest snapshots, except what peers are fetching.
-func (s *snapStore) reap() error {
+// reap removes all but the newest snapshots, except what peers are fetching
+// and those named in keep.
+func (s *snapStore) reap(keep ...string) error {
 	all, err := s.list()
 	if err != nil {
 		return err
@@ -316,7 +325,7 @@ func (s *snapStore) reap() error {
 	var errs []error
 	for _, m := range all[min(retainSnapshots, len(all)):] {
 		s.mu.Lock()
-		busy := time.Since(s.mu.served[m.Raft.ID]) < serveGrace
+		busy := time.Since(s.mu.served[m.Raft.ID]) < serveGrace || slices.Contains(keep, m.Raft.ID)
 		if !busy {
 			delete(s.mu.served, m.Raft.ID)
 		}
@@ -375,7 +384,8 @@ func (k *snapSink) Close() error {
 	if err := k.fill(tmp, raw, manifest); err != nil {
 		return errors.Join(fmt.Errorf("closing snapshot %s: %w", k.meta.ID, err), os.RemoveAll(tmp))
 	}
-	if err := s.reap(); err != nil {
+	// This one need not be the newest: that may be one whose restore failed.
+	if err := s.reap(k.meta.ID); err != nil {
 		s.logger.Warn("removing old snapshots", "error", err)
 	}
 	// Fetches that were given up: this snapshot is newer than theirs. One that
