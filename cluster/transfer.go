@@ -49,7 +49,7 @@ func (t *transfers) begin(term uint64, to raft.ServerID) bool {
 // end takes a transfer's result: only a refusal says that raft has left nothing.
 // term is the term by now.
 func (t *transfers) end(term uint64, to raft.ServerID, err error) {
-	if errors.Is(err, raft.ErrLeadershipTransferInProgress) || errors.Is(err, raft.ErrNotLeader) {
+	if errors.Is(err, raft.ErrLeadershipTransferInProgress) || errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrEnqueueTimeout) {
 		t.Lock()
 		delete(t.open, to)
 		t.Unlock()
