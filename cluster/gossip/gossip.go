@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"net"
 	"slices"
@@ -23,7 +24,7 @@ const maxKnown = 256
 
 // Options configures a Gossip. Zero values mean the defaults named here.
 type Options struct {
-	// BindAddr is the address to bind, "ip:port"; UDP and TCP use the same port.
+	// BindAddr is the address to bind, "host:port"; UDP and TCP use the same port.
 	BindAddr string
 	// AdvertiseAddr is the address that others use. Default: the bound one.
 	AdvertiseAddr string
@@ -62,6 +63,7 @@ type process struct {
 // Gossip is one node's part in the gossip.
 type Gossip struct {
 	opts    Options
+	names   resolver
 	boot    uint64
 	list    *memberlist.Memberlist
 	changed chan struct{} // one slot; never closed
@@ -93,7 +95,7 @@ func Start(o Options) (*Gossip, error) {
 	o.ProbeInterval = cmp.Or(o.ProbeInterval, time.Second)
 	o.RejoinInterval = cmp.Or(o.RejoinInterval, 5*time.Second)
 	o.DuplicateAfter = cmp.Or(o.DuplicateAfter, 30*time.Second)
-	g := &Gossip{opts: o, boot: uint64(time.Now().UnixNano()), changed: make(chan struct{}, 1), stop: make(chan struct{})}
+	g := &Gossip{opts: o, names: net.DefaultResolver, boot: uint64(time.Now().UnixNano()), changed: make(chan struct{}, 1), stop: make(chan struct{})}
 	encoded, err := encodeMeta(o.Meta, g.boot)
 	if err != nil {
 		return nil, err
@@ -120,13 +122,14 @@ func Start(o Options) (*Gossip, error) {
 
 func (g *Gossip) config() (*memberlist.Config, error) {
 	c := memberlist.DefaultLANConfig()
-	host, port, err := splitAddr("BindAddr", g.opts.BindAddr)
+	bind, err := g.resolve("BindAddr", g.opts.BindAddr)
 	if err != nil {
 		return nil, err
 	}
-	c.BindAddr, c.BindPort, c.AdvertisePort = host, port, port
+	host, port := bind[0].Addr(), int(bind[0].Port())
+	c.BindAddr, c.BindPort, c.AdvertisePort = host.String(), port, port
 	if g.opts.AdvertiseAddr != "" {
-		if c.AdvertiseAddr, c.AdvertisePort, err = splitAddr("AdvertiseAddr", g.opts.AdvertiseAddr); err != nil {
+		if c.AdvertiseAddr, c.AdvertisePort, err = g.advertised(host); err != nil {
 			return nil, err
 		}
 	}
@@ -147,18 +150,6 @@ func (g *Gossip) config() (*memberlist.Config, error) {
 	hooks := &delegate{g}
 	c.Delegate, c.Events, c.Alive = hooks, hooks, hooks
 	return c, nil
-}
-
-func splitAddr(field, addr string) (string, int, error) {
-	host, p, err := net.SplitHostPort(addr)
-	if err != nil {
-		return "", 0, base.Invalid(field, "use ip:port")
-	}
-	port, err := strconv.ParseUint(p, 10, 16)
-	if err != nil {
-		return "", 0, base.Invalid(field, "use a port from 0 to 65535")
-	}
-	return host, int(port), nil
 }
 
 // name is what memberlist calls this process.
@@ -316,28 +307,23 @@ func (g *Gossip) rejoin() {
 	for _, p := range g.mu.live {
 		present[p.Addr] = true
 	}
-	var missing []string
-	for _, a := range g.opts.Seeds {
-		if !present[a] {
-			missing = append(missing, a)
-			present[a] = true
-		}
-	}
-	for _, a := range g.mu.known {
-		if !present[a] {
-			missing = append(missing, a)
-			present[a] = true
-		}
-	}
+	seeds := slices.AppendSeq(slices.Clone(g.opts.Seeds), maps.Values(g.mu.known))
 	g.mu.Unlock()
-	for _, a := range missing {
+	tried := map[string]bool{}
+	for _, seed := range seeds {
 		select {
 		case <-g.stop:
 			return
 		default:
 		}
-		if _, err := g.list.Join([]string{a}); err != nil {
-			g.opts.Logger.Debug("a gossip address cannot be reached", "addr", a, "err", err)
+		for _, a := range g.absentAt(seed, present) {
+			if tried[a] {
+				continue
+			}
+			tried[a] = true
+			if _, err := g.list.Join([]string{a}); err != nil {
+				g.opts.Logger.Debug("a gossip address cannot be reached", "addr", a, "err", err)
+			}
 		}
 	}
 }
