@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"time"
 
 	"github.com/keelstate/keelstate/engine"
@@ -93,6 +94,12 @@ func (r *replica) answer(ctx context.Context, req *ReadRequest) (*ReadReply, err
 			queries[i] = q
 		}
 	}
+	select {
+	case engineReads <- struct{}{}:
+		defer func() { <-engineReads }()
+	case <-ctx.Done():
+		return nil, notServed(ctx)
+	}
 	reply.Answers, err = answerQueries(v.ReadMany, queries, failed, req.Room)
 	if err != nil {
 		return nil, err
@@ -103,6 +110,10 @@ func (r *replica) answer(ctx context.Context, req *ReadRequest) (*ReadReply, err
 	reply.Errs = failed
 	return reply, nil
 }
+
+// engineReads bounds the reads of this process that are in the engine at once. A
+// value's size is known only when it is in memory, so no byte budget covers them.
+var engineReads = make(chan struct{}, max(8, 2*runtime.GOMAXPROCS(0)))
 
 // The queries of one request are read in parts, so that a request for many large
 // values cannot take memory without bound before its size is known: the first

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/keelstate/keelstate/api/apierr"
 	"github.com/keelstate/keelstate/api/keelstatepb"
@@ -37,6 +38,9 @@ func (s *Server) interceptUnary(ctx context.Context, req any, info *grpc.UnarySe
 	method := methodLabel(info.FullMethod)
 	err = s.guard(method, func() (err error) {
 		if err = s.sameCluster(ctx); err == nil {
+			err = checkNames(req)
+		}
+		if err == nil {
 			reply, err = handler(ctx, req)
 		}
 		return err
@@ -45,6 +49,11 @@ func (s *Server) interceptUnary(ctx context.Context, req any, info *grpc.UnarySe
 	if err == nil {
 		s.metrics.requests.WithLabelValues(method, reasonOK).Inc()
 		s.logRequest(ctx, method, start, nil)
+		if m, ok := reply.(proto.Message); ok && !strings.HasPrefix(method, "State/") { // State counts its own
+			c, bytes := s.connectionOf(ctx), proto.Size(m)
+			c.answers.add(bytes)
+			c.reply(ctx, m, bytes)
+		}
 		return reply, nil
 	}
 	d := s.detail(ctx, err)

@@ -68,12 +68,13 @@ func (f *fake) WatchTopology(ctx context.Context, fn func(*cluster.Topology) err
 
 // kit is a server with a client connection to it.
 type kit struct {
-	t       testing.TB
-	server  *Server
-	conn    *grpc.ClientConn
-	state   keelstatepb.StateClient
-	cluster keelstatepb.ClusterClient
-	admin   keelstatepb.AdminClient
+	t        testing.TB
+	server   *Server
+	listener *bufconn.Listener
+	conn     *grpc.ClientConn
+	state    keelstatepb.StateClient
+	cluster  keelstatepb.ClusterClient
+	admin    keelstatepb.AdminClient
 }
 
 func newKit(t testing.TB, b Backend, o Options) *kit {
@@ -104,7 +105,7 @@ func newKit(t testing.TB, b Backend, o Options) *kit {
 		s.Stop()
 		wg.Wait()
 	})
-	return &kit{t: t, server: s, conn: conn, state: keelstatepb.NewStateClient(conn),
+	return &kit{t: t, server: s, listener: l, conn: conn, state: keelstatepb.NewStateClient(conn),
 		cluster: keelstatepb.NewClusterClient(conn), admin: keelstatepb.NewAdminClient(conn)}
 }
 

@@ -23,6 +23,8 @@ type metrics struct {
 	open *prometheus.GaugeVec
 	// panics recovered: each is a bug.
 	panics prometheus.Counter
+	// evicted counts the connections closed to free memory.
+	evicted prometheus.Counter
 
 	write, read itemMetrics
 }
@@ -49,11 +51,13 @@ func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 			Help: "Streams that are open."}, []string{"method"}),
 		panics: prometheus.NewCounter(prometheus.CounterOpts{Name: "keelstate_api_panics_total",
 			Help: "Panics recovered while serving; each is a bug."}),
+		evicted: prometheus.NewCounter(prometheus.CounterOpts{Name: "keelstate_api_evicted_connections_total",
+			Help: "Client connections closed because their unread answers or incomplete requests held too much memory."}),
 	}
 	m.write = m.item("State/WriteStream")
 	m.read = m.item("State/ReadStream")
 	if reg != nil {
-		for _, c := range []prometheus.Collector{m.requests, m.seconds, m.streams, m.open, m.panics} {
+		for _, c := range []prometheus.Collector{m.requests, m.seconds, m.streams, m.open, m.panics, m.evicted} {
 			if err := reg.Register(c); err != nil {
 				return nil, fmt.Errorf("registering metrics: %w", err)
 			}

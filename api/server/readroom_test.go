@@ -138,7 +138,7 @@ func TestReadTakesRoomForWhatItReads(t *testing.T) {
 		t.Fatalf("the room was not given back: %v", err)
 	}
 	// One that is larger than all goes alone.
-	big := &readRoom{s: k.server}
+	big := &readRoom{of: &account{of: &k.server.answers}}
 	if err := big.grow(100 * all); err != nil || big.held != all {
 		t.Fatalf("%d held, %v", big.held, err)
 	}

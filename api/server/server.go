@@ -9,8 +9,9 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/encoding"
+	"google.golang.org/grpc/encoding/proto"
 	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
@@ -37,9 +38,18 @@ type Options struct {
 	StreamBytes    int
 	// StreamReads bounds the reads of one stream that run at once. Default 32.
 	StreamReads int
-	// ReadBytes bounds what the reads that run at once on the node may be
-	// expected to answer; more reads wait. Default 256 MiB.
+	// ReadBytes bounds the node's answers, from the start of a read until they are
+	// written to the client's connection; more reads wait. Default 256 MiB.
 	ReadBytes int
+	// WriteBytes bounds the node's writes that are submitted and not yet decided;
+	// more are refused with ErrOverloaded. Default 256 MiB.
+	WriteBytes int
+	// ReceiveBytes bounds the node's requests that are still being received. Above
+	// it, the connection that holds most is closed. Default 256 MiB.
+	ReceiveBytes int
+	// StallTimeout is how long a client may leave its answers unread while ReadBytes
+	// is used up. Then its connection is closed. Default 2 s.
+	StallTimeout time.Duration
 	// MaxStreams bounds the calls and streams that one connection has open; more
 	// wait at the client. Default 1024.
 	MaxStreams int
@@ -68,7 +78,12 @@ func (o *Options) EnsureDefaults() {
 	def(&o.StreamBytes, 32<<20)
 	def(&o.StreamReads, 32)
 	def(&o.ReadBytes, 256<<20)
+	def(&o.WriteBytes, 256<<20)
+	def(&o.ReceiveBytes, 256<<20)
 	def(&o.MaxStreams, 1024)
+	if o.StallTimeout == 0 {
+		o.StallTimeout = 2 * time.Second
+	}
 	if o.KeepAlive == 0 {
 		o.KeepAlive = 10 * time.Second
 	}
@@ -86,7 +101,13 @@ type Server struct {
 	grpc    *grpc.Server
 	health  *health.Server
 	hints   addressCache
-	reads   *semaphore.Weighted // of ReadBytes
+
+	answers     budget       // of ReadBytes
+	writes      budget       // of WriteBytes
+	received    atomic.Int64 // of ReceiveBytes
+	outbox      outbox
+	connections sync.Map // its keys are the open *connection
+	watchOnce   sync.Once
 
 	// draining is closed by Drain: watches and idle streams end.
 	draining  chan struct{}
@@ -103,13 +124,13 @@ func New(b Backend, o Options) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{backend: b, opts: o, logger: o.Logger, metrics: m, draining: make(chan struct{}), health: health.NewServer(),
-		reads: semaphore.NewWeighted(int64(o.ReadBytes))}
+		answers: budget{limit: o.ReadBytes}, writes: budget{limit: o.WriteBytes}, outbox: outbox{CodecV2: nameCodec{encoding.GetCodecV2(proto.Name)}}}
 	opts := append([]grpc.ServerOption{
 		grpc.MaxRecvMsgSize(state.MaxMessageBytes),
 		grpc.MaxSendMsgSize(state.MaxMessageBytes),
-		// A stream's window is what the server holds (SV3), not what gRPC
-		// buffers before it: large enough for a full message in flight.
-		grpc.InitialWindowSize(4 << 20),
+		grpc.ForceServerCodecV2(&s.outbox),
+		grpc.StatsHandler(inboxStats{s}),
+		grpc.InitialWindowSize(streamWindow),
 		grpc.InitialConnWindowSize(16 << 20),
 		grpc.WaitForHandlers(true),
 		grpc.MaxConcurrentStreams(uint32(o.MaxStreams)),
@@ -119,7 +140,7 @@ func New(b Backend, o Options) (*Server, error) {
 		grpc.ChainStreamInterceptor(s.interceptStream),
 	}, o.GRPC...)
 	s.grpc = grpc.NewServer(opts...)
-	keelstatepb.RegisterStateServer(s.grpc, &stateService{s: s})
+	s.grpc.RegisterService(s.receivingInTurns(keelstatepb.State_ServiceDesc), &stateService{s: s})
 	keelstatepb.RegisterClusterServer(s.grpc, &clusterService{s: s})
 	keelstatepb.RegisterAdminServer(s.grpc, &adminService{s: s})
 	keelstatepb.RegisterCheckpointsServer(s.grpc, &checkpointService{s: s})
@@ -130,7 +151,10 @@ func New(b Backend, o Options) (*Server, error) {
 }
 
 // Serve accepts connections until Drain or Stop; it closes the listener.
-func (s *Server) Serve(l net.Listener) error { return s.grpc.Serve(l) }
+func (s *Server) Serve(l net.Listener) error {
+	s.watchOnce.Do(func() { go s.watchStalls() })
+	return s.grpc.Serve(listener{l, s})
+}
 
 // SetServing tells the answer of the gRPC health service, for the whole server
 // and for each service.

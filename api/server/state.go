@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/keelstate/keelstate/api/keelstatepb"
 	"github.com/keelstate/keelstate/cluster"
@@ -23,12 +25,19 @@ type stateService struct {
 
 // Write implements the State service.
 func (v *stateService) Write(ctx context.Context, w *keelstatepb.WriteRequest) (*keelstatepb.WriteResult, error) {
-	route, req, _, err := writeRequest(w)
+	route, req, size, err := writeRequest(w)
 	if err != nil {
 		return nil, err
 	}
+	c := v.s.connectionOf(ctx)
+	if !c.writes.tryTake(size) {
+		return nil, tooManyWrites()
+	}
 	done := make(chan raftfsm.Result, 1)
-	v.s.backend.Submit(ctx, route, req, func(r raftfsm.Result) { done <- r })
+	v.s.submit(ctx, "State/Write", route, req, func(r raftfsm.Result) {
+		c.writes.add(-size)
+		done <- r
+	})
 	select {
 	case r := <-done:
 		if err := r.Failure(); err != nil {
@@ -38,6 +47,24 @@ func (v *stateService) Write(ctx context.Context, w *keelstatepb.WriteRequest) (
 	case <-ctx.Done():
 		// It is queued or proposed: nobody can take it back (SV1).
 		return nil, ended(ctx, "waiting for the write")
+	}
+}
+
+func tooManyWrites() error {
+	return &base.Error{Cause: base.ErrOverloaded, Ordinal: -1, RetryAfter: 50 * time.Millisecond,
+		Hint: "the node's memory for pending writes is full; retry after a pause or send fewer writes at once"}
+}
+
+// submit calls done exactly once, also if the backend panics.
+func (s *Server) submit(ctx context.Context, method string, route cluster.Route, req *raftfsm.Request, done func(raftfsm.Result)) {
+	var once sync.Once // a panic in Submit may come before or after done
+	finish := func(r raftfsm.Result) { once.Do(func() { done(r) }) }
+	err := s.guard(method, func() error {
+		s.backend.Submit(ctx, route, req, finish)
+		return nil
+	})
+	if err != nil {
+		finish(raftfsm.Result{Err: asError(err)})
 	}
 }
 
@@ -52,7 +79,11 @@ func ended(ctx context.Context, doing string) error {
 
 // Read implements the State service.
 func (v *stateService) Read(ctx context.Context, r *keelstatepb.ReadRequest) (*keelstatepb.ReadResult, error) {
-	result, _, err := v.s.read(ctx, r)
+	c := v.s.connectionOf(ctx)
+	result, bytes, err := v.s.read(ctx, c, r)
+	if err == nil {
+		c.reply(ctx, result, bytes)
+	}
 	return result, err
 }
 
@@ -60,15 +91,21 @@ func (v *stateService) Read(ctx context.Context, r *keelstatepb.ReadRequest) (*k
 // Larger values are counted once they are read (readRoom).
 const pointBytes = 32 << 10
 
+// pageBytes is the size of a page for which a client has asked.
+func pageBytes(asked uint32) int {
+	if asked == 0 {
+		return state.DefaultPageBytes
+	}
+	return min(clampInt(asked), state.MaxPageBytes)
+}
+
 // expectedBytes is what the answers to a read may be expected to have.
 func expectedBytes(r *keelstatepb.ReadRequest) int {
 	n := 0
 	for _, q := range r.GetQueries() {
 		bytes := pointBytes
 		if q.GetKind() == keelstatepb.QueryKind_QUERY_KIND_PAGE {
-			if bytes = min(clampInt(q.GetPageBytes()), state.MaxPageBytes); bytes == 0 {
-				bytes = state.DefaultPageBytes
-			}
+			bytes = pageBytes(q.GetPageBytes())
 		}
 		if n += bytes; n >= answerBytes {
 			return answerBytes
@@ -79,19 +116,19 @@ func expectedBytes(r *keelstatepb.ReadRequest) int {
 
 // readRoom is what one read holds of Options.ReadBytes.
 type readRoom struct {
-	s    *Server
-	held int64
+	of   *account
+	held int
 }
 
 // grow makes the room at least as large as what was read. It never waits: reads
 // that hold some and wait for more could wait for each other. A read that is
 // larger than all the room has all of it.
 func (r *readRoom) grow(bytes int) error {
-	more := int64(min(bytes, r.s.opts.ReadBytes)) - r.held
+	more := min(bytes, r.of.of.limit) - r.held
 	if more <= 0 {
 		return nil
 	}
-	if !r.s.reads.TryAcquire(more) {
+	if !r.of.tryTake(more) {
 		return &base.Error{Cause: base.ErrOverloaded, Ordinal: -1, RetryAfter: 50 * time.Millisecond,
 			Hint: "the reads that run on the node have no room for answers as large as these; retry after a pause, or read fewer keys at once"}
 	}
@@ -99,20 +136,57 @@ func (r *readRoom) grow(bytes int) error {
 	return nil
 }
 
-func (r *readRoom) release() { r.s.reads.Release(r.held) }
+func (r *readRoom) release() {
+	if r.held != 0 {
+		r.keep(0)
+	}
+}
 
-// read answers one read and says how many bytes the answers have.
-func (s *Server) read(ctx context.Context, r *keelstatepb.ReadRequest) (*keelstatepb.ReadResult, int, error) {
+// keep empties the room, except for bytes that the caller holds from now on.
+func (r *readRoom) keep(bytes int) {
+	r.of.add(bytes - r.held)
+	r.held = 0
+}
+
+// reserve releases the room and waits for one of the given size.
+func (r *readRoom) reserve(ctx context.Context, bytes int) error {
+	r.release()
+	bytes = min(bytes, r.of.of.limit)
+	if err := r.of.take(ctx, bytes); err != nil {
+		return ended(ctx, "waiting for other reads")
+	}
+	r.held = bytes
+	return nil
+}
+
+// read answers one read. The caller then holds the returned bytes of c.answers.
+func (s *Server) read(ctx context.Context, c *connection, r *keelstatepb.ReadRequest) (*keelstatepb.ReadResult, int, error) {
 	req, err := readRequest(r)
 	if err != nil {
 		return nil, 0, err
 	}
-	room := readRoom{s: s, held: int64(min(expectedBytes(r), s.opts.ReadBytes))}
-	if err := s.reads.Acquire(ctx, room.held); err != nil {
-		return nil, 0, ended(ctx, "waiting for other reads")
-	}
+	room := readRoom{of: &c.answers}
 	defer room.release()
 	req.Room = room.grow
+	for want := expectedBytes(r); ; {
+		if err := room.reserve(ctx, want); err != nil {
+			return nil, 0, err
+		}
+		out, bytes, err := s.readOnce(ctx, req, r.GetTag())
+		if err != nil {
+			return nil, 0, err
+		}
+		if room.grow(bytes) == nil {
+			room.keep(bytes)
+			return out, bytes, nil
+		}
+		// Waiting with the answer in hand would exceed the budget: read it again.
+		want = bytes + bytes/16
+	}
+}
+
+// readOnce asks the backend and says how many bytes the result has.
+func (s *Server) readOnce(ctx context.Context, req *cluster.ReadRequest, tag uint64) (*keelstatepb.ReadResult, int, error) {
 	reply, err := s.backend.Read(ctx, req)
 	if err != nil {
 		return nil, 0, err
@@ -121,14 +195,14 @@ func (s *Server) read(ctx context.Context, r *keelstatepb.ReadRequest) (*keelsta
 	if len(reply.Answers) != n || len(reply.Errs) != n {
 		return nil, 0, fmt.Errorf("%d answers and %d errors for %d queries: %w", len(reply.Answers), len(reply.Errs), n, base.ErrInternal)
 	}
-	out := &keelstatepb.ReadResult{Tag: r.GetTag(), Token: token(reply.Token), Answers: make([]*keelstatepb.Answer, n)}
+	out := &keelstatepb.ReadResult{Tag: tag, Token: token(reply.Token), Answers: make([]*keelstatepb.Answer, n)}
 	total := 0
 	for i := range reply.Answers {
 		a, size := s.answer(ctx, &reply.Answers[i], reply.Errs[i], i, answerBytes-total)
 		out.Answers[i] = a
 		total += size
 	}
-	return out, total, nil
+	return out, total + 64, nil
 }
 
 // answer converts one answer, refusing it if it does not fit in what is left of
@@ -252,7 +326,14 @@ func (v *stateService) scan(ctx context.Context, r *keelstatepb.ScanRequest, str
 	}
 	defer scan.Close()
 	tok := token(scan.Token())
+	c := v.s.connectionOf(ctx)
+	room := readRoom{of: &c.answers}
+	defer room.release()
 	for {
+		// A page's last item may exceed the page size.
+		if err := room.reserve(ctx, pageBytes(r.GetPageBytes())+state.MaxValueBytes); err != nil {
+			return err
+		}
 		items, cursor, more, err := scan.Next(ctx)
 		if err != nil {
 			return err
@@ -266,7 +347,9 @@ func (v *stateService) scan(ctx context.Context, r *keelstatepb.ScanRequest, str
 			page.Cursor = cursor
 		}
 		if n > 0 || page.Cursor != nil || !more {
-			if err := v.s.sendWithin(func() error { return stream.Send(page) }); err != nil {
+			bytes := proto.Size(page)
+			room.keep(bytes)
+			if err := v.s.sendWithin(func() error { return c.send(stream, page, bytes) }); err != nil {
 				return err
 			}
 		}

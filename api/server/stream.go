@@ -33,6 +33,7 @@ type result[R any] struct {
 // answer; the handler runs send. All fields of mu are small and held briefly.
 type pipeline[R any] struct {
 	ctx         context.Context
+	conn        *connection // the bytes of every result are held of its answers
 	maxRequests int
 	maxBytes    int
 	// wake and room have one slot each: a value says "look again". wake is for
@@ -45,6 +46,7 @@ type pipeline[R any] struct {
 		requests int // received and not yet answered on the wire
 		bytes    int // held by them, results included
 		ended    bool
+		dropped  bool  // the handler has returned: nothing is sent any more
 		closed   bool  // by a drain: take fails
 		err      error // why receiving ended; nil after a half-close
 	}
@@ -90,10 +92,31 @@ func (p *pipeline[R]) take(bytes int) error {
 // block: take has bounded how many there can be.
 func (p *pipeline[R]) answer(value R, bytes, held int) {
 	p.mu.Lock()
+	if p.mu.dropped {
+		p.mu.Unlock()
+		p.conn.answers.add(-bytes)
+		return
+	}
 	p.mu.results = append(p.mu.results, result[R]{value, bytes, held})
 	p.mu.bytes += bytes
 	p.mu.Unlock()
 	poke(p.wake)
+}
+
+// drop discards the results that wait and those that are still to come.
+func (p *pipeline[R]) drop() {
+	p.mu.Lock()
+	bytes := resultBytes(p.mu.results)
+	p.mu.results, p.mu.dropped = nil, true
+	p.mu.Unlock()
+	p.conn.answers.add(-bytes)
+}
+
+func resultBytes[R any](results []result[R]) (n int) {
+	for i := range results {
+		n += results[i].bytes
+	}
+	return n
 }
 
 // release gives back room that was taken for an answer, before the answer takes
@@ -166,6 +189,7 @@ func (p *pipeline[R]) run(draining <-chan struct{}, send func([]result[R]) error
 				return err
 			}
 			p.sent(batch)
+			clear(batch)
 			continue
 		}
 		switch {
@@ -212,10 +236,13 @@ func (v *stateService) WriteStream(stream grpc.BidiStreamingServer[keelstatepb.W
 	ctx, cancel := context.WithCancel(stream.Context())
 	defer cancel()
 	p := newPipeline[*keelstatepb.WriteResult](ctx, &v.s.opts)
+	p.conn = v.s.connectionOf(ctx)
+	defer p.drop()
+	d := &detours{s: v.s, queues: map[base.GroupID][]func(){}}
 	receive(v.s, p, stream.Recv, func(b *keelstatepb.WriteBatch) error {
 		for i, w := range b.Requests {
 			b.Requests[i] = nil // the batch must not keep what is answered
-			if err := v.submit(ctx, p, w); err != nil {
+			if err := v.submit(ctx, p, d, w); err != nil {
 				return err
 			}
 		}
@@ -226,31 +253,31 @@ func (v *stateService) WriteStream(stream grpc.BidiStreamingServer[keelstatepb.W
 		for i := range batch {
 			out.Results[i] = batch[i].value
 		}
-		return stream.Send(out)
+		return p.conn.send(stream, out, resultBytes(batch))
 	})
 }
 
 // submit converts and submits one write of a stream and arranges its answer. An
 // error ends the stream; a bad request only answers itself.
-func (v *stateService) submit(ctx context.Context, p *pipeline[*keelstatepb.WriteResult], w *keelstatepb.WriteRequest) error {
+func (v *stateService) submit(ctx context.Context, p *pipeline[*keelstatepb.WriteResult], d *detours, w *keelstatepb.WriteRequest) error {
 	start, tag := time.Now(), w.GetTag()
 	route, req, size, err := writeRequest(w)
 	if terr := p.take(size); terr != nil {
 		return terr
 	}
-	var once sync.Once // a panic in Submit may come before or after done
-	done := func(r raftfsm.Result) {
-		once.Do(func() { v.written(ctx, p, tag, r, size, start) })
-	}
-	if err == nil {
-		err = v.s.guard("State/WriteStream", func() error {
-			v.s.backend.Submit(ctx, route, req, done)
-			return nil
-		})
+	if err == nil && !p.conn.writes.tryTake(size) {
+		err = tooManyWrites()
 	}
 	if err != nil {
-		done(raftfsm.Result{Err: asError(err)})
+		v.written(ctx, p, tag, raftfsm.Result{Err: asError(err)}, size, start)
+		return nil
 	}
+	d.run(route, req, func() {
+		v.s.submit(ctx, "State/WriteStream", route, req, func(r raftfsm.Result) {
+			p.conn.writes.add(-size)
+			v.written(ctx, p, tag, r, size, start)
+		})
+	})
 	return nil
 }
 
@@ -271,6 +298,7 @@ func (v *stateService) written(ctx context.Context, p *pipeline[*keelstatepb.Wri
 		}
 	}
 	v.s.metrics.write.answered(err, start)
+	p.conn.answers.add(bytes)
 	p.answer(out, bytes, size)
 }
 
@@ -288,6 +316,8 @@ func (v *stateService) ReadStream(stream grpc.BidiStreamingServer[keelstatepb.Re
 	ctx, cancel := context.WithCancel(stream.Context())
 	defer cancel()
 	p := newPipeline[*keelstatepb.ReadResult](ctx, &v.s.opts)
+	p.conn = v.s.connectionOf(ctx)
+	defer p.drop()
 	slots := make(chan struct{}, v.s.opts.StreamReads)
 	receive(v.s, p, stream.Recv, func(b *keelstatepb.ReadBatch) error {
 		for i, r := range b.Requests {
@@ -316,7 +346,7 @@ func (v *stateService) ReadStream(stream grpc.BidiStreamingServer[keelstatepb.Re
 		for i := range batch {
 			out.Results[i] = batch[i].value
 		}
-		return stream.Send(out)
+		return p.conn.send(stream, out, resultBytes(batch))
 	})
 }
 
@@ -325,15 +355,16 @@ func (v *stateService) answerRead(ctx context.Context, p *pipeline[*keelstatepb.
 	var out *keelstatepb.ReadResult
 	var bytes int
 	err := v.s.guard("State/ReadStream", func() error {
-		result, n, err := v.s.read(ctx, r)
+		result, n, err := v.s.read(ctx, p.conn, r)
 		if err == nil {
-			out, bytes = result, n+64
+			out, bytes = result, n
 		}
 		return err
 	})
 	if err != nil {
 		out = &keelstatepb.ReadResult{Tag: r.GetTag(), Error: v.s.detail(ctx, err)}
 		bytes = detailBytes(out.Error)
+		p.conn.answers.add(bytes)
 	}
 	v.s.metrics.read.answered(err, start)
 	p.release(expected)

@@ -135,6 +135,7 @@ func (g *Group) Close() error {
 	g.mu.closed = true
 	waiting := append(g.mu.urgent, g.mu.bulk...)
 	g.mu.urgent, g.mu.bulk = nil, nil
+	g.addQueuedLocked(-g.mu.bytes)
 	g.mu.Unlock()
 	g.t.mu.Lock()
 	if g.t.mu.groups[g.id] == g {
@@ -166,6 +167,19 @@ func (g *Group) quiet() bool {
 	return false
 }
 
+// groupQueueFloor is what a group may queue even if others have used up the
+// node's limit.
+const groupQueueFloor = 1 << 20
+
+func (g *Group) hasRoomLocked(size int) bool {
+	return g.mu.bytes == 0 || g.mu.bytes+size <= groupQueueFloor || int(g.t.queued.Load())+size <= g.t.opts.GroupQueueBytes
+}
+
+func (g *Group) addQueuedLocked(size int) {
+	g.mu.bytes += size
+	g.t.queued.Add(int64(size))
+}
+
 // enqueue hands a request to the pump. It never blocks.
 func (g *Group) enqueue(in inbound, urgent bool) {
 	if g.quiet() {
@@ -178,9 +192,9 @@ func (g *Group) enqueue(in inbound, urgent bool) {
 		err = g.gone()
 	case urgent && len(g.mu.urgent) < maxGroupQueue:
 		g.mu.urgent = append(g.mu.urgent, in)
-	case !urgent && len(g.mu.bulk) < maxGroupQueue && (g.mu.bytes == 0 || g.mu.bytes+in.size <= g.t.opts.GroupQueueBytes):
+	case !urgent && len(g.mu.bulk) < maxGroupQueue && g.hasRoomLocked(in.size):
 		g.mu.bulk = append(g.mu.bulk, in)
-		g.mu.bytes += in.size
+		g.addQueuedLocked(in.size)
 	default:
 		g.t.metrics.overloads.Inc()
 		err = fmt.Errorf("queueing for group %s: %w", g.id, base.ErrOverloaded)
@@ -212,7 +226,7 @@ func (g *Group) next() (in inbound, ok bool) {
 		*q = nil
 	}
 	if q == &g.mu.bulk {
-		g.mu.bytes -= in.size
+		g.addQueuedLocked(-in.size)
 	}
 	return in, true
 }

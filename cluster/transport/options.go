@@ -65,8 +65,8 @@ type Options struct {
 	// SendQueueBytes bounds the bytes that wait for one connection's writer
 	// (one frame may exceed it alone). Default 16 MiB.
 	SendQueueBytes int
-	// GroupQueueBytes bounds the bytes of received appends that wait for one
-	// group. Default 128 MiB: it must admit the largest frame.
+	// GroupQueueBytes bounds the bytes of received appends that wait, over all
+	// groups. Default 128 MiB: it must admit the largest frame.
 	GroupQueueBytes int
 	// MaxServerConns bounds the accepted connections. Default 1024.
 	MaxServerConns int

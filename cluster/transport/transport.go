@@ -15,6 +15,8 @@ import (
 
 // Transport is one node's traffic with all other nodes, over one listener.
 type Transport struct {
+	queued atomic.Int64 // bytes of received appends that wait, over all groups
+
 	opts       Options
 	metrics    *metrics
 	refusalLog *limitedLog

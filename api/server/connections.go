@@ -1,0 +1,138 @@
+package server
+
+import (
+	"context"
+	"net"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc/peer"
+)
+
+// connection is a client's connection and the memory that is held for it.
+type connection struct {
+	net.Conn
+	s       *Server
+	answers account // of Options.ReadBytes
+	writes  account // of Options.WriteBytes
+	inbox   inbox   // of Options.ReceiveBytes
+
+	// unsent counts the messages that gRPC has not written yet.
+	unsent atomic.Int64
+	// progress counts the bytes written since the last check for a stall.
+	progress atomic.Int64
+	// strikes counts the checks in a row that found too little progress.
+	strikes int
+}
+
+// listener registers the connections that it accepts.
+type listener struct {
+	net.Listener
+	s *Server
+}
+
+func (l listener) Accept() (net.Conn, error) {
+	nc, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	c := l.s.newConnection(nc)
+	l.s.connections.Store(c, nil)
+	return c, nil
+}
+
+func (s *Server) newConnection(nc net.Conn) *connection {
+	return &connection{Conn: nc, s: s, answers: account{of: &s.answers}, writes: account{of: &s.writes},
+		inbox: inbox{turns: make(chan struct{}, unaryReceivers)}}
+}
+
+func (s *Server) eachConnection(yield func(*connection) bool) {
+	s.connections.Range(func(c, _ any) bool { return yield(c.(*connection)) })
+}
+
+// connectionAddr leads from a call to its connection. The addresses are all that
+// gRPC tells a handler about it.
+type connectionAddr struct {
+	net.Addr
+	conn *connection
+}
+
+func (c *connection) LocalAddr() net.Addr { return connectionAddr{c.Conn.LocalAddr(), c} }
+
+func (s *Server) connectionOf(ctx context.Context) *connection {
+	if p, ok := peer.FromContext(ctx); ok {
+		if a, ok := p.LocalAddr.(connectionAddr); ok {
+			return a.conn
+		}
+	}
+	return s.newConnection(nil) // custom credentials have replaced the address
+}
+
+func (c *connection) Write(p []byte) (int, error) {
+	n, err := c.Conn.Write(p)
+	c.progress.Add(int64(n))
+	return n, err
+}
+
+// Close also releases the connection's answers: gRPC drops the buffers of a
+// closed connection without freeing them.
+func (c *connection) Close() error {
+	c.s.connections.Delete(c)
+	c.answers.close()
+	c.closeInbox()
+	return c.Conn.Close()
+}
+
+// evict closes the connection, the only way to take buffers back from gRPC.
+func (c *connection) evict(why string, bytes int) {
+	c.s.metrics.evicted.Inc()
+	c.s.logger.Warn("closing a client's connection to free memory", "peer", c.RemoteAddr().String(), "cause", why, "bytes", bytes)
+	_ = c.Close() // it may be closed already
+}
+
+// A connection is stalled if it has answers to take and takes less than
+// minProgress bytes in each of stallChecks parts of Options.StallTimeout.
+const (
+	minProgress = 128 << 10
+	stallChecks = 4
+)
+
+// messageDone notes that gRPC no longer holds a message.
+func (c *connection) messageDone() {
+	if c.unsent.Add(-1) == 0 {
+		c.progress.Add(minProgress) // the client has taken all there was
+	}
+}
+
+// watchStalls runs until the server drains or stops.
+func (s *Server) watchStalls() {
+	for {
+		select {
+		case <-s.draining:
+			return
+		case <-time.After(s.opts.StallTimeout / stallChecks):
+			s.evictStalled()
+		}
+	}
+}
+
+// evictStalled closes the stalled connections if they hold memory that is needed.
+func (s *Server) evictStalled() {
+	var stalled []*connection
+	held := 0
+	for c := range s.eachConnection {
+		if c.progress.Swap(0) >= minProgress || c.unsent.Load() == 0 {
+			c.strikes = 0
+		} else if c.strikes++; c.strikes >= stallChecks {
+			stalled = append(stalled, c)
+			held += c.answers.bytes()
+		}
+	}
+	need, limit := s.answers.unmet(), s.answers.limit
+	if need == 0 || held <= min(limit/4, limit-need) {
+		return
+	}
+	for _, c := range stalled {
+		c.evict("the client does not read its answers", c.answers.bytes())
+	}
+}

@@ -1,0 +1,84 @@
+package server
+
+import (
+	"context"
+	"sync"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/encoding"
+	"google.golang.org/grpc/mem"
+)
+
+// outbox is the server's codec. It keeps an answer charged to its connection
+// until gRPC frees the encoded bytes. Neither the return of Send nor the end of a
+// call says that: both only queue the message.
+type outbox struct {
+	encoding.CodecV2
+	charges sync.Map // message -> *charge, until the message is encoded
+}
+
+// charge is what one message holds of its connection's answers. It poses as the
+// pool of the message's buffer to learn when that is freed.
+type charge struct {
+	mem.NopBufferPool
+	conn    *connection
+	bytes   int
+	encoded mem.BufferSlice
+}
+
+func (c *charge) Put(*[]byte) {
+	c.encoded.Free()
+	c.release()
+}
+
+func (c *charge) release() {
+	c.conn.answers.add(-c.bytes)
+	c.conn.messageDone()
+}
+
+func (o *outbox) Marshal(m any) (mem.BufferSlice, error) {
+	encoded, err := o.CodecV2.Marshal(m)
+	if err != nil || len(encoded) != 1 || mem.IsBelowBufferPoolingThreshold(encoded.Len()) {
+		return encoded, err // gRPC does not free small buffers
+	}
+	v, charged := o.charges.LoadAndDelete(m)
+	if !charged {
+		return encoded, nil
+	}
+	c, data := v.(*charge), encoded[0].ReadOnlyData()
+	c.encoded = encoded
+	return mem.BufferSlice{mem.NewBuffer(&data, c)}, nil
+}
+
+// track passes bytes that are held of c.answers on to m. Call done when gRPC has
+// had its chance to encode m.
+func (o *outbox) track(c *connection, m any, bytes int) (done func()) {
+	c.unsent.Add(1)
+	held := &charge{conn: c, bytes: bytes}
+	if mem.IsBelowBufferPoolingThreshold(bytes) {
+		return held.release
+	}
+	if _, shared := o.charges.LoadOrStore(m, held); shared {
+		return held.release
+	}
+	return func() {
+		if o.charges.CompareAndDelete(m, held) {
+			held.release()
+		}
+	}
+}
+
+// send sends a message for which the caller holds bytes of c.answers.
+func (c *connection) send(stream grpc.ServerStream, m any, bytes int) error {
+	defer c.s.outbox.track(c, m, bytes)()
+	return stream.SendMsg(m)
+}
+
+// reply is send for the message that a unary handler is about to return.
+func (c *connection) reply(ctx context.Context, m any, bytes int) {
+	if mem.IsBelowBufferPoolingThreshold(bytes) {
+		c.answers.add(-bytes)
+		return
+	}
+	context.AfterFunc(ctx, c.s.outbox.track(c, m, bytes))
+}
