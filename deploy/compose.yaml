@@ -19,7 +19,7 @@ x-node: &node
     dockerfile: deploy/Dockerfile
   init: true
   restart: on-failure
-  # A stop hands offices over first; KEELSTATE_DRAIN_TIMEOUT is 30 s by default.
+  # A stop transfers leadership first; KEELSTATE_DRAIN_TIMEOUT is 30 s by default.
   stop_grace_period: 45s
   healthcheck: &alive
     test: [CMD, curl, -fsS, "http://127.0.0.1:7431/livez"]
@@ -66,7 +66,7 @@ services:
     ports: ["127.0.0.1:7403:7401", "127.0.0.1:7433:7431"]
     volumes: ["n3:/var/lib/keelstate"]
 
-  # Founds the cluster, once; again, it only looks whether it is founded.
+  # Initializes the cluster. A second run changes nothing.
   init:
     image: keelstate:local
     entrypoint: [keelctl]

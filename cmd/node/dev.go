@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -60,8 +59,7 @@ Everything is gone when it stops.`,
 }
 
 func runDev(ctx context.Context, c *config, spec cluster.FoundSpec, stdout, stderr io.Writer) (err error) {
-	signals := make(chan os.Signal, 2)
-	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT)
+	signals := stopSignals()
 	defer signal.Stop(signals)
 	dir, err := os.MkdirTemp("", "keelstate-dev-")
 	if err != nil {

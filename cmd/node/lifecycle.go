@@ -13,7 +13,6 @@ import (
 	"runtime/debug"
 	"strconv"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -52,8 +51,7 @@ func runNode(ctx context.Context, c *config, stderr io.Writer) error {
 	if err := c.validate(); err != nil {
 		return err
 	}
-	signals := make(chan os.Signal, 2)
-	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT)
+	signals := stopSignals()
 	defer signal.Stop(signals)
 	p, err := start(c, newLogger(c, stderr))
 	if err != nil {
@@ -213,7 +211,9 @@ func (p *process) fatal(err error) {
 var exit = os.Exit
 
 func (p *process) startServer() error {
-	s, err := server.New(server.Node(p.node), server.Options{Logger: p.log, Registerer: p.registry})
+	share := int(p.conf.memory / 8) // docs/config.md, "Memory"
+	s, err := server.New(server.Node(p.node), server.Options{Logger: p.log, Registerer: p.registry,
+		ReadBytes: max(share, 32<<20), WriteBytes: max(share, 64<<20), ReceiveBytes: max(2*share, 128<<20)})
 	if err != nil {
 		return fmt.Errorf("starting the gRPC server: %w", err)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/buildinfo"
 )
 
 // Exit codes (CN4).
@@ -91,10 +92,11 @@ Every flag is also a key of the YAML file named by --config and an environment
 variable: --node-id is node-id there and KEELSTATE_NODE_ID here. A flag wins over
 the environment, which wins over the file.
 
-A new node waits until it is founded (keelctl cluster init) or admitted.`,
+A new node waits until keelctl cluster init makes it part of a cluster.`,
 		Example: `  keelstate-node --node-id n1 --data-dir /var/lib/keelstate
   keelstate-node --config /etc/keelstate/node.yaml
   keelstate-node dev`,
+		Version:       buildinfo.Version(),
 		Args:          noArgs,
 		SilenceErrors: true,
 		SilenceUsage:  true,
@@ -106,6 +108,7 @@ A new node waits until it is founded (keelctl cluster init) or admitted.`,
 			return runNode(cmd.Context(), c, cmd.ErrOrStderr())
 		},
 	}
+	root.SetVersionTemplate("keelstate-node {{.Version}}\n")
 	root.CompletionOptions.HiddenDefaultCmd = true
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usageError{err} })
 	register(root.Flags(), nodeSettings())

@@ -108,8 +108,9 @@ func TestMetricsPageIsWhatIsExported(t *testing.T) {
 	var b bytes.Buffer
 	b.WriteString(`# Metrics
 
-What a node exports at ` + "`/metrics`" + `, beside Go's own (` + "`go_*`, `process_*`" + `). Units are in the names; counters end in ` + "`_total`" + `. No label has the size of
-keys or clients. A test of cmd/node holds this page to what is registered; ` + "`go test ./cmd/node -run Metrics -rewrite`" + ` writes it anew.
+A node serves these Prometheus metrics at ` + "`" + `/metrics` + "`" + `, along with the standard ` + "`" + `go_*` + "`" + ` and ` + "`" + `process_*` + "`" + ` metrics.
+Names include their unit, and counters end in ` + "`" + `_total` + "`" + `. No label grows with the number of keys or clients.
+To regenerate this page, run ` + "`" + `go test ./cmd/node -run Metrics -rewrite` + "`" + `.
 
 | metric | type | labels | meaning |
 |---|---|---|---|

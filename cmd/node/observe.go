@@ -21,6 +21,7 @@ import (
 )
 
 func newLogger(c *config, w io.Writer) *slog.Logger {
+	w = &logWriter{to: w}
 	o := &slog.HandlerOptions{Level: c.logLevel}
 	if c.logFormat == "json" {
 		return slog.New(slog.NewJSONHandler(w, o))
@@ -72,7 +73,7 @@ func startObserver(l net.Listener, reg *prometheus.Registry, c *config, clock *f
 	mux := http.NewServeMux()
 	mux.HandleFunc("/livez", o.live)
 	mux.HandleFunc("/readyz", o.ready)
-	mux.Handle("/metrics", promhttp.HandlerFor(reg, promhttp.HandlerOpts{Registry: reg}))
+	mux.Handle("/metrics", promhttp.HandlerFor(reg, promhttp.HandlerOpts{Registry: reg, MaxRequestsInFlight: 32}))
 	if c.faultInjection {
 		log.Warn("faults can be injected over HTTP: this node is for tests")
 		serveFailpoints(mux)
@@ -86,6 +87,7 @@ func startObserver(l net.Listener, reg *prometheus.Registry, c *config, clock *f
 		mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
 	}
 	o.server = &http.Server{Handler: mux, ReadHeaderTimeout: 10 * time.Second, MaxHeaderBytes: 64 << 10,
+		WriteTimeout: 30 * time.Second, IdleTimeout: 2 * time.Minute,
 		ErrorLog: slog.NewLogLogger(log.With("component", "http").Handler(), slog.LevelDebug)}
 	o.wg.Add(1)
 	go func() {

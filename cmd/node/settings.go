@@ -13,15 +13,15 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/knadh/koanf/parsers/yaml"
 	"github.com/knadh/koanf/providers/env/v2"
-	"github.com/knadh/koanf/providers/file"
 	"github.com/knadh/koanf/v2"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+	"go.yaml.in/yaml/v3"
 
 	"github.com/keelstate/keelstate/cluster"
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/hostport"
 )
 
 const envPrefix = "KEELSTATE_"
@@ -76,7 +76,7 @@ func text(f func(*config) *string) func(*config, string) error {
 func address(f func(*config) *string, optional bool) func(*config, string) error {
 	return func(c *config, v string) error {
 		if v != "" || !optional {
-			if _, _, err := splitAddress(v); err != nil {
+			if _, _, err := hostport.Split(v); err != nil {
 				return err
 			}
 		}
@@ -85,37 +85,42 @@ func address(f func(*config) *string, optional bool) func(*config, string) error
 	}
 }
 
-func splitAddress(v string) (string, int, error) {
-	host, p, err := net.SplitHostPort(v)
-	if err != nil {
-		return "", 0, fmt.Errorf("%q is not host:port", v)
+// advertisedAddress parses an address that others connect to; empty: derive it.
+func advertisedAddress(f func(*config) *string) func(*config, string) error {
+	return func(c *config, v string) error {
+		if *f(c) = v; v == "" {
+			return nil
+		}
+		return hostport.CheckRemote(v)
 	}
-	port, err := strconv.ParseUint(p, 10, 16)
-	if err != nil {
-		return "", 0, fmt.Errorf("%q has no port from 0 to 65535", v)
+}
+
+func setAdvertiseHost(c *config, v string) error {
+	if c.advertiseHost = v; v == "" {
+		return nil
 	}
-	return host, int(port), nil
+	return hostport.CheckHost(v)
 }
 
 // nodeSettings are the settings of a node, in the order of the help.
 func nodeSettings() []setting {
 	return slices.Concat([]setting{
 		{name: "node-id", usage: "name of this node, bound to its data directory (required)", set: text(func(c *config) *string { return &c.nodeID })},
-		{name: "data-dir", usage: "directory of this node's own (required)", set: text(func(c *config) *string { return &c.dataDir })},
+		{name: "data-dir", usage: "directory for this node's data (required)", set: text(func(c *config) *string { return &c.dataDir })},
 		{name: "grpc-addr", def: "127.0.0.1:7401", usage: "listen here for clients", set: address(func(c *config) *string { return &c.grpcAddr }, false)},
 		{name: "raft-addr", def: "127.0.0.1:7411", usage: "listen here for other nodes", set: address(func(c *config) *string { return &c.raftAddr }, false)},
 		{name: "gossip-addr", def: "127.0.0.1:7421", usage: "listen here for gossip, on UDP and TCP; empty: no gossip", set: address(func(c *config) *string { return &c.gossipAddr }, true)},
 		{name: "http-addr", def: "127.0.0.1:7431", usage: "listen here for health and metrics; empty: no HTTP", set: address(func(c *config) *string { return &c.httpAddr }, true)},
-		{name: "advertise-host", usage: "host that others reach this node at; needed when listening on all interfaces", set: text(func(c *config) *string { return &c.advertiseHost })},
-		{name: "advertise-grpc-addr", usage: "address that clients use (default: from advertise-host and grpc-addr)", set: address(func(c *config) *string { return &c.advertiseGRPC }, true)},
-		{name: "advertise-raft-addr", usage: "address that other nodes use", set: address(func(c *config) *string { return &c.advertiseRaft }, true)},
-		{name: "advertise-gossip-addr", usage: "address that others gossip with", set: address(func(c *config) *string { return &c.advertiseGossip }, true)},
-		{name: "advertise-http-addr", usage: "address that operators use", set: address(func(c *config) *string { return &c.advertiseHTTP }, true)},
-		{name: "join", usage: "gossip addresses of other nodes, separated by commas; admits nobody", set: setJoin},
+		{name: "advertise-host", usage: "host that others reach this node at; needed when listening on all interfaces", set: setAdvertiseHost},
+		{name: "advertise-grpc-addr", usage: "address that clients use (default: from advertise-host and grpc-addr)", set: advertisedAddress(func(c *config) *string { return &c.advertiseGRPC })},
+		{name: "advertise-raft-addr", usage: "address that other nodes use", set: advertisedAddress(func(c *config) *string { return &c.advertiseRaft })},
+		{name: "advertise-gossip-addr", usage: "address that others gossip with", set: advertisedAddress(func(c *config) *string { return &c.advertiseGossip })},
+		{name: "advertise-http-addr", usage: "address that operators use", set: advertisedAddress(func(c *config) *string { return &c.advertiseHTTP })},
+		{name: "join", usage: "gossip addresses of other nodes, separated by commas; does not add a node to the cluster", set: setJoin},
 		{name: "zone", usage: "where this node is; replicas are spread over zones", set: text(func(c *config) *string { return &c.zone })},
 		{name: "pid-file", usage: "write the process id here while running", set: text(func(c *config) *string { return &c.pidFile })},
-		{name: "drain-timeout", def: "30s", usage: "how long a stop waits for offices and calls to be handed over", set: setDrainTimeout},
-		{name: "scrub-interval", def: "24h", usage: "how often each replica reads and checks all of its files, at most 16 MiB/s; 0: never by itself", set: setScrubInterval},
+		{name: "drain-timeout", def: "30s", usage: "how long a stop waits for leadership transfers and running calls", set: setDrainTimeout},
+		{name: "scrub-interval", def: "24h", usage: "how often each replica reads and checks all of its files, at most 16 MiB/s; 0: only on request", set: setScrubInterval},
 		{name: "log-size", def: "64MiB", usage: "size of a shard's Raft log at which its store is flushed and the log cut; a restart applies at most that again", set: setLogSize},
 	}, objectStoreSettings(), rebuildSettings(), checkpointSettings(), commonSettings("rocks", "1GiB", "info"))
 }
@@ -133,7 +138,7 @@ func commonSettings(engine, memory, level string) []setting {
 			}
 			return nil
 		}},
-		{name: "fault-injection", def: "false", isBool: true, usage: "let faults be injected over HTTP; for tests, never in use", set: func(c *config, v string) (err error) {
+		{name: "fault-injection", def: "false", isBool: true, usage: "let faults be injected over HTTP; for tests only", set: func(c *config, v string) (err error) {
 			if c.faultInjection, err = strconv.ParseBool(v); err != nil {
 				return fmt.Errorf("%q is not true or false", v)
 			}
@@ -148,7 +153,7 @@ func setJoin(c *config, v string) error {
 		if a = strings.TrimSpace(a); a == "" {
 			continue
 		}
-		if _, _, err := splitAddress(a); err != nil {
+		if err := hostport.CheckRemote(a); err != nil {
 			return err
 		}
 		c.join = append(c.join, a)
@@ -279,7 +284,8 @@ func loadConfig(flags *pflag.FlagSet, environ []string, settings []setting) (*co
 	if f := flags.Lookup("config"); f != nil && f.Changed {
 		path = f.Value.String()
 	}
-	fromFile := koanf.New("\x00")
+	var fromFile map[string]yaml.Node
+	converted := map[string]string{} // where YAML reads a value differently
 	if path != "" {
 		if fromFile, err = loadFile(path, known); err != nil {
 			return nil, err
@@ -288,15 +294,19 @@ func loadConfig(flags *pflag.FlagSet, environ []string, settings []setting) (*co
 	for i := range settings {
 		s := &settings[i]
 		value, origin := s.def, "default"
+		written, inFile := fromFile[s.name]
 		switch {
 		case flags.Changed(s.name):
 			value, origin = flags.Lookup(s.name).Value.String(), "flag --"+s.name
 		case fromEnv.Exists(s.name):
 			value, origin = fromEnv.String(s.name), "environment "+s.env()
-		case fromFile.Exists(s.name):
+		case inFile:
 			origin = "file " + path
-			if value, err = scalar(fromFile.Get(s.name)); err != nil {
+			if value, err = fileText(&written); err != nil {
 				return nil, usagef("%s (%s): %w", s.name, origin, err)
+			}
+			if v := convertedText(&written); v != "" && v != value {
+				converted[s.name] = v
 			}
 		}
 		c.values[s.name], c.origins[s.name] = value, origin
@@ -304,8 +314,14 @@ func loadConfig(flags *pflag.FlagSet, environ []string, settings []setting) (*co
 			continue
 		}
 		if err := s.set(c, value); err != nil {
+			if v := converted[s.name]; v != "" && s.set(c, v) == nil {
+				continue // a number in one of YAML's notations, such as 0x10
+			}
 			return nil, usagef("%s (%s): %w", s.name, origin, err)
 		}
+	}
+	if len(converted) > 0 {
+		c.keepConvertedNames(converted)
 	}
 	return c, nil
 }
@@ -335,48 +351,6 @@ func (c *config) loadEnv(environ []string, settings []setting) (*koanf.Koanf, st
 	return k, path, err
 }
 
-func loadFile(path string, known map[string]*setting) (*koanf.Koanf, error) {
-	k := koanf.New("\x00") // keys have no levels: a nested one is unknown as a whole
-	if err := k.Load(file.Provider(path), yaml.Parser()); err != nil {
-		return nil, usagef("config (%s): %w", path, err)
-	}
-	var unknown []string
-	for key := range k.Raw() {
-		if known[key] == nil {
-			unknown = append(unknown, key)
-		}
-	}
-	if len(unknown) > 0 {
-		sort.Strings(unknown)
-		return nil, usagef("config (%s): unknown keys: %s; `keelstate-node config explain` lists the known ones", path, strings.Join(unknown, ", "))
-	}
-	return k, nil
-}
-
-// scalar is the text of a YAML value: one thing, or a list of things.
-func scalar(v any) (string, error) {
-	switch v := v.(type) {
-	case string:
-		return v, nil
-	case bool, int, int64, uint64:
-		return fmt.Sprint(v), nil
-	case nil:
-		return "", nil
-	case []any:
-		parts := make([]string, len(v))
-		for i, e := range v {
-			s, err := scalar(e)
-			if err != nil {
-				return "", err
-			}
-			parts[i] = s
-		}
-		return strings.Join(parts, ","), nil
-	default:
-		return "", fmt.Errorf("use a text, a number, true, false or a list, not %T", v)
-	}
-}
-
 // validate refuses what only all settings together can show.
 func (c *config) validate() error {
 	if c.nodeID == "" {
@@ -401,7 +375,7 @@ func (c *config) validate() error {
 		if a.listen == "" || *a.advertised != "" {
 			continue
 		}
-		host, port, err := splitAddress(a.listen)
+		host, port, err := hostport.Split(a.listen)
 		if err != nil {
 			return usagef("%s: %w", a.name, err)
 		}

@@ -249,62 +249,18 @@ func TestExplain(t *testing.T) {
 	}
 }
 
-const docsHead = `# Configuration of a node
-
-` + "`keelstate-node`" + ` takes each setting from one place: a flag, else an environment
-variable, else a key of the YAML file named by ` + "`--config`" + ` or ` + "`KEELSTATE_CONFIG`" + `, else
-the default. ` + "`keelstate-node config explain`" + `, with the same flags, prints every value and
-where it comes from. An unknown key of the file is refused. An unknown variable that
-starts with ` + "`KEELSTATE_`" + ` is not, because container platforms add some; ` + "`config explain`" + `
-lists it as ignored.
-
-Keys of the file are the names below, on one level; ` + "`join`" + ` may be a list. Sizes have a unit
-(` + "`512MiB`, `1GiB`" + `), durations too (` + "`30s`" + `).
-
-| setting | environment | default | meaning |
-|---|---|---|---|
-`
-
-const docsTail = `
-**Addresses.** A node that listens on all interfaces must say how others reach it, by
-` + "`advertise-host`" + ` or one ` + "`advertise-...`" + ` per address. Nothing is encrypted yet: keep the
-listening addresses on a private network.
-
-**Object store.** Checkpoints need one; without it they are refused, and nothing else changes. All nodes must have the same one:
-a ` + "`file://`" + ` store on each node's own disk is none, for no node finds what another stored. A node starts and serves
-its state whether the store is there or not; it tries the store at its start (an object below ` + "`keelstate-probe/`" + `) and
-logs a warning, with what to do, until it works. Credentials are never settings: object-store.md says where they come from.
-
-**Memory.** With engine rocks, half of ` + "`memory`" + ` is RocksDB's (block cache and write buffers) and
-the other half is the soft limit of the Go heap; with engine mem, all of it is the soft limit.
-The limit makes the collector work harder; it does not refuse writes.
-
-**Stopping.** SIGTERM or SIGINT: readiness turns false, leadership is handed over, calls end,
-everything is closed; at most ` + "`drain-timeout`" + ` is waited for the first three. A second signal ends
-the process at once, which loses nothing that was acknowledged.
-
-**Exit codes.** 0 stopped by a signal; 1 failed; 2 usage; 70 the disk failed a read, a write
-or an fsync, at the start too, and the last line has the cause: do not start the node again before the disk is looked at.
-
-**HTTP.** ` + "`/livez`" + `: the process and its disk answer. ` + "`/readyz`" + `: this node serves what it hosts: every replica is a member
-of its shard, has caught up since the node was started, and is not far behind since. A node that is ready
-stays so whatever becomes of others. A restarted one waits for the leaders of its shards; a shard without a leader
-for 20 election timeouts (10 s) keeps it no longer, unless the node hears of no leader at all: then it may be cut off.
-So a rolling restart waits for ` + "`/readyz`" + `, and a lost shard, which ` + "`keelctl cluster status`" + ` names, stops none.
-` + "`/metrics`" + `: Prometheus. ` + "`/debug/pprof/`" + `: only with ` + "`pprof`" + `.
-` + "`/debug/failpoints`" + `: only with ` + "`fault-injection`" + `, in a build with failpoints (failpoints.md).
-` + "`/debug/fault/clock`" + `: only with ` + "`fault-injection`" + `, for tests: PUT ` + "`{\"offsetMs\": 5000, \"driftPPM\": -200}`" + ` moves
-the wall clock that the node sees, from then on, by an offset and by a drift in parts per million
-(within 100 years and a million); zeros are the truth, and a restart brings it back. GET says what is set.
-The gRPC health service says the same as ` + "`/readyz`" + `.
-
-This file is generated: ` + "`go test ./cmd/node -run TestConfigPage -rewrite`" + `.
-`
-
-// TestConfigPage keeps docs/config.md current.
+// TestConfigPage compares the table in docs/config.md with the settings.
 func TestConfigPage(t *testing.T) {
+	name := filepath.Join("..", "..", "docs", "config.md")
+	page, err := os.ReadFile(name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	const header = "| setting | environment | default | meaning |\n|---|---|---|---|\n"
+	head, rest, _ := strings.Cut(string(page), header)
+	_, tail, _ := strings.Cut(rest, "\n\n")
 	var b bytes.Buffer
-	b.WriteString(docsHead)
+	b.WriteString(head + header)
 	for _, s := range nodeSettings() {
 		def := "`" + s.def + "`"
 		if s.def == "" {
@@ -312,8 +268,7 @@ func TestConfigPage(t *testing.T) {
 		}
 		fmt.Fprintf(&b, "| `%s` | `%s` | %s | %s |\n", s.name, s.env(), def, s.usage)
 	}
-	b.WriteString(docsTail)
-	name := filepath.Join("..", "..", "docs", "config.md")
+	b.WriteString("\n" + tail)
 	if *rewrite {
 		if err := os.WriteFile(name, b.Bytes(), 0o644); err != nil {
 			t.Fatal(err)

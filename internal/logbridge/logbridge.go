@@ -25,12 +25,13 @@ type logger struct {
 	name  string
 	args  []any // implied arguments, as given
 	level *atomic.Int32
+	seen  *troubles
 }
 
 // New returns an hclog.Logger that writes to l. l's handler chooses which
 // levels pass; SetLevel narrows that.
 func New(l *slog.Logger, name string) hclog.Logger {
-	return &logger{slog: l, name: name, level: new(atomic.Int32)}
+	return &logger{slog: l, name: name, level: new(atomic.Int32), seen: new(troubles)}
 }
 
 func slogLevel(l hclog.Level) slog.Level {
@@ -54,6 +55,9 @@ func (b *logger) enabled(l hclog.Level) bool {
 
 // Log implements hclog.Logger.
 func (b *logger) Log(level hclog.Level, msg string, args ...any) {
+	if level == hclog.Error {
+		level = b.seen.levelOf(msg, args)
+	}
 	if !b.enabled(level) {
 		return
 	}
