@@ -95,6 +95,9 @@ func (l *Log) finish() {
 			_ = l.fail("syncing "+l.commit.active.path, err)
 		}
 	}
+	if l.Err() == nil {
+		l.noteDurable()
+	}
 }
 
 // commitAll cuts the ops into batches and commits them in order.
@@ -137,6 +140,7 @@ func (l *Log) commitBatch(ops []*op) error {
 		if err := l.writeAndSync(data, records); err != nil {
 			return err
 		}
+		l.noteDurable()
 	}
 	freed := rolled
 	for _, o := range ops {

@@ -53,6 +53,9 @@ type Options struct {
 	OnCorrupt func(group base.GroupID, err error)
 	// Metrics receives observations; nil fields are skipped.
 	Metrics Metrics
+	// Seal, if set, is how far the log must reach; else Open fails with
+	// ErrTruncated and changes nothing.
+	Seal Seal
 
 	// ident replaces the random identity of a new log; golden files need it.
 	ident *logID
@@ -118,6 +121,7 @@ type Log struct {
 
 	cacheShare atomic.Int64 // cache budget of one group in bytes
 	failure    atomic.Pointer[failure]
+	durable    atomic.Uint64 // sequence of the last synced record
 
 	// base and inflight serve OldestPendingSync: nanoseconds after base at
 	// which the batch in flight began to be written, 0 if none is.
@@ -170,6 +174,7 @@ func Open(dir string, opt Options) (*Log, error) {
 		}
 		return nil, errors.Join(fmt.Errorf("recovering the raft log in %s: %w", dir, err), lock.Close())
 	}
+	l.noteDurable()
 	l.resizeCaches()
 	l.running = true
 	l.wg.Add(2)

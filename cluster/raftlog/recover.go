@@ -16,6 +16,9 @@ func (l *Log) recover() error {
 	if err := sc.run(); err != nil {
 		return err
 	}
+	if err := l.opt.Seal.check(&sc); err != nil {
+		return err
+	}
 	for _, path := range sc.discard {
 		if err := l.opt.FS.Remove(path); err != nil {
 			return fmt.Errorf("removing the unfinished segment %s: %w", path, err)
