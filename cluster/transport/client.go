@@ -163,6 +163,9 @@ func (t *Transport) connect(ctx context.Context, node base.NodeID, l lane) (*cli
 	if err := t.adopt(w); err != nil {
 		return nil, fmt.Errorf("connecting to node %s: %w", node, err)
 	}
+	if t.superseded(w) {
+		return nil, w.err()
+	}
 	started := t.spawn(c.writeLoop) && t.spawn(c.readLoop) && t.spawn(c.keepAlive)
 	if !started {
 		c.close(base.ErrClosed)
@@ -176,6 +179,10 @@ func (t *Transport) connectWire(ctx context.Context, node base.NodeID, l lane) (
 	if !ok {
 		return nil, fmt.Errorf("resolving node %s: no address is known: %w", node, base.ErrUnavailable)
 	}
+	return t.connectAny(ctx, node, addr, l)
+}
+
+func (t *Transport) connectAt(ctx context.Context, node base.NodeID, addr string, l lane) (*wireConn, error) {
 	nc, err := t.opts.Network.Dial(ctx, addr)
 	if err != nil {
 		return nil, fmt.Errorf("connecting to node %s: %w: %w", node, base.ErrUnavailable, err)

@@ -26,6 +26,8 @@ type wireConn struct {
 	maxQueue int    // bytes
 	traffic  traffic
 	onClose  func(*wireConn) // called once, after the connection is closed
+	// boot names the peer's process; nil until it was introduced.
+	boot atomic.Pointer[string]
 
 	mu struct {
 		sync.Mutex

@@ -39,4 +39,6 @@
 //	     from the network never cause a panic, in raft's decoders included.
 //	TR10 FetchFile ends in io.EOF only after exactly the file's bytes, each
 //	     under a verified checksum.
+//	TR11 With an Introducer, no Raft message, poll or call passes between members
+//	     before both have accepted the other's process.
 package transport

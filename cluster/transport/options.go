@@ -35,6 +35,12 @@ type Options struct {
 	// was dialled to admit it, against the cluster's record (node and disk) when a
 	// connection is made. Nil accepts every peer. It must not block for long.
 	CheckPeer func(Identity) error
+	// OtherAddrs gives further addresses of a node, which are tried when the
+	// Resolver's fails. It may be nil, and must not block.
+	OtherAddrs func(base.NodeID) []string
+	// Introducer judges the process at the other end of a connection before any
+	// traffic passes. Nil: there are no introductions.
+	Introducer Introducer
 	// Logger gets the transport's messages. Default: discard.
 	Logger *slog.Logger
 	// Registerer gets the metrics. Nil: the metrics are not exported.

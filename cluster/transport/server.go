@@ -123,7 +123,7 @@ func (c *serverConn) readLoop() {
 	r := bufio.NewReaderSize(c.nc, ioBuffer)
 	idle := 10 * c.t.opts.PingInterval
 	var armed time.Time
-	for {
+	for first := c.t.introduces(c.wireConn); ; first = false {
 		// The deadline may lag by a tenth, which saves a call per frame.
 		if now := time.Now(); now.Sub(armed) > idle/10 {
 			armed = now
@@ -140,7 +140,11 @@ func (c *serverConn) readLoop() {
 			return
 		}
 		c.received(f)
-		c.dispatch(f)
+		if !first {
+			c.dispatch(f)
+		} else if !c.serveFirst(f) {
+			return
+		}
 	}
 }
 
