@@ -25,6 +25,8 @@ type Seed struct {
 	Barrier uint64
 	// ClockMs is what the shard's clock is at least.
 	ClockMs uint64
+	// Sequence is what the shard's sequence is at least.
+	Sequence uint64
 	// States, if not nil, are all ids that the cluster knows, declared or dropped.
 	// What a source holds of any other, even that it was dropped, is left out: the
 	// cluster gives such an id again.
@@ -315,7 +317,7 @@ func (a *assembly) seal() error {
 		c.sequence, c.clockMs = max(c.sequence, from.sequence), max(c.clockMs, from.clockMs)
 		c.generation = max(c.generation, from.generation)
 	}
-	c.sequence++
+	c.sequence = max(c.sequence+1, a.seed.Sequence)
 	c.generation++
 	own := &a.sources[0]
 	for _, d := range a.decls {

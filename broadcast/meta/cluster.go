@@ -237,6 +237,8 @@ func JoinNodeTxn(v *View, id base.NodeID, raftAddr string) (broadcast.Txn, error
 		return broadcast.Txn{}, conflict("node", fmt.Sprintf("node %s exists and is %s", id, n.State))
 	}
 	var b builder
+	// Writing the cluster's record fails a RaiseVersionTxn that has not seen this node.
+	b.replace(kindCluster, clusterKey, v.Cluster().Revision, v.Cluster())
 	b.replace(kindNode, nameKey(kindNode, string(id)), 0, Node{ID: id, RaftAddr: raftAddr, State: NodeJoining})
 	return b.done()
 }
@@ -278,7 +280,7 @@ func AdmitNodeTxn(v *View, node Node) (broadcast.Txn, error) {
 	if node.RaftAddr == "" {
 		return broadcast.Txn{}, base.Invalid("raft_addr", "must not be empty")
 	}
-	node.State, node.Revision = have.State, have.Revision
+	node.State, node.Rejoin, node.Revision = have.State, have.Rejoin, have.Revision
 	if node.State == NodeJoining {
 		node.State = NodeMember
 	}

@@ -50,6 +50,8 @@ type Node struct {
 	HTTPAddr string      `json:"http_addr,omitempty"`
 	Zone     string      `json:"zone,omitempty"`
 	State    NodeState   `json:"state"`
+	// Rejoin is zero below VersionBootHistory.
+	Rejoin NodeRejoin `json:"rejoin,omitzero"`
 
 	Revision base.Revision `json:"-"`
 }
