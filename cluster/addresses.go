@@ -8,8 +8,10 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 
+	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster/transport"
 	"github.com/keelstate/keelstate/internal/base"
 )
@@ -116,4 +118,39 @@ func (n *Node) checkPeer(id transport.Identity) error {
 		return fmt.Errorf("node %s runs engine %s, the cluster %s: %w", id.Node, id.Engine, v.Cluster().Engine, base.ErrIdentity)
 	}
 	return nil
+}
+
+// otherAddrs are the addresses of a node besides gossip's, which a clone can take
+// over.
+func (n *Node) otherAddrs(id base.NodeID) []string {
+	var out []string
+	if v, err := n.metaView(); err == nil && v.Node(id) != nil {
+		out = append(out, v.Node(id).RaftAddr)
+	}
+	if addr, ok := n.addresses.get(id); ok {
+		out = append(out, addr)
+	}
+	return out
+}
+
+// peers lists the other nodes: the members, or without metadata all that have a
+// known address.
+func (n *Node) peers() []base.NodeID {
+	var out []base.NodeID
+	if v, err := n.metaView(); err == nil && v.Cluster() != nil {
+		for _, rec := range v.Nodes() {
+			if rec.State != meta.NodeRemoved {
+				out = append(out, rec.ID)
+			}
+		}
+	} else {
+		known := n.addresses.all()
+		if n.opts.Gossip != nil {
+			for _, m := range n.opts.Gossip.Members() {
+				known[m.Node] = m.RaftAddr
+			}
+		}
+		out = slices.Sorted(maps.Keys(known))
+	}
+	return slices.DeleteFunc(out, func(id base.NodeID) bool { return id == n.opts.NodeID })
 }

@@ -28,4 +28,8 @@
 //	CL6  Gossip is a hint: nothing that must be correct depends on it.
 //	CL7  In one term a leader asks raft at most once to hand its office to a
 //	     follower, unless raft refused: a second time may hang raft for ever.
+//	CL8  A process speaks for a node only if its boot history extends what the
+//	     peer has seen, and only after the peer has recorded that durably.
+//	CL9  Nothing is written that the cluster version does not allow. A committed
+//	     command that this build cannot read stops the node; it is never skipped.
 package cluster

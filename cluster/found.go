@@ -15,7 +15,7 @@ import (
 )
 
 // formatVersion is the newest format that nodes of this build write.
-const formatVersion = 1
+const formatVersion = meta.VersionBootHistory
 
 // initMargin is how long before a caller's deadline an init that has not ended
 // says how far it is: an answer at the deadline itself is never read. A caller
@@ -243,7 +243,7 @@ func (n *Node) recordFounding(ctx context.Context, s *system, want meta.Founding
 				return txn, base.ErrNotReady // only the founder knows which checkpoint it is
 			}
 			txn, op, err = meta.FoundTxn(v, meta.Founding{Spec: spec, Self: n.opts.NodeID, Cluster: n.Identity().Cluster,
-				FormatVersion: formatVersion, NowMs: s.node.wallMs()})
+				FormatVersion: meta.VersionInitial, NowMs: s.node.wallMs()})
 			return txn, err
 		})
 		return before, err

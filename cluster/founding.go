@@ -75,6 +75,9 @@ func (n *Node) driveFounding(ctx context.Context, s *system, v *meta.View, op *m
 		if problem != "" {
 			return n.advance(ctx, s, op, meta.PhaseFoundAdmit, problem)
 		}
+		if err := n.chooseFirstVersion(ctx); err != nil {
+			return n.advance(ctx, s, op, meta.PhaseFoundAdmit, err.Error())
+		}
 		failpoint.Hit("cluster.found.all-admitted")
 		return n.advance(ctx, s, op, meta.PhaseFoundPlace, "")
 	case meta.PhaseFoundPlace:
@@ -157,6 +160,9 @@ func (n *Node) place(ctx context.Context, s *system, op *meta.Operation, spec me
 	if spec.Restore != nil {
 		var err error
 		from, err = n.restoredFrom(ctx, spec.Restore)
+		if v, verr := s.view(); err == nil && verr == nil {
+			err = v.RequireVersion(int(from.FormatVersion), "this checkpoint")
+		}
 		if err != nil {
 			n.restores.note(base.SystemGroup, err, err.Error())
 			return errors.Join(err, n.advance(n.ctx, s, op, op.Phase, err.Error()))

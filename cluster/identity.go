@@ -10,13 +10,16 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
+	"github.com/keelstate/keelstate/cluster/internal/ancestry"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/failpoint"
 )
 
-// identityVersion is the version of the IDENTITY file (docs/formats/identity.md).
+// identityVersion is the version of a new IDENTITY file (docs/formats/identity.md).
+// Finalizing an upgrade raises it to the cluster version.
 const identityVersion = 1
 
 // Identity binds a data directory to a node, a disk and, once founded or
@@ -47,6 +50,9 @@ type Identity struct {
 	// Founding is what `cluster init` was asked for, kept on the founding node
 	// until the cluster's record holds it.
 	Founding *FoundSpec `json:"founding,omitempty"`
+	// History is the boot history as of the latest start, for when its own file is
+	// lost.
+	History ancestry.History `json:"history,omitzero"`
 }
 
 type identityFile struct {
@@ -83,13 +89,16 @@ const identityCopy = "IDENTITY.copy"
 func openIdentity(dir string, node base.NodeID, engine string) (*Identity, error) {
 	path := filepath.Join(dir, "IDENTITY")
 	raw, err := os.ReadFile(path)
+	if _, cerr := os.Stat(filepath.Join(dir, identityCopy)); cerr == nil && errors.Is(err, fs.ErrNotExist) {
+		err = nil // as if it were empty: it is restored from the copy
+	}
 	if errors.Is(err, fs.ErrNotExist) {
 		entries, err := os.ReadDir(dir)
 		if err != nil {
 			return nil, fmt.Errorf("reading data directory %s: %w", dir, err)
 		}
 		for _, e := range entries {
-			if e.Name() != "LOCK" && !strings.HasPrefix(e.Name(), "IDENTITY.tmp") && !strings.HasPrefix(e.Name(), identityCopy+".tmp") {
+			if e.Name() != "LOCK" && !madeByVolume(e.Name()) && !freshVolume(filepath.Join(dir, e.Name())) && !strings.HasPrefix(e.Name(), "IDENTITY.tmp") && !strings.HasPrefix(e.Name(), identityCopy+".tmp") {
 				return nil, &base.Error{Cause: base.ErrIdentity, Field: "data-dir", Ordinal: -1,
 					Hint: fmt.Sprintf("%s holds %q but no IDENTITY file; use an empty directory, or restore the file", dir, e.Name())}
 			}
@@ -116,6 +125,23 @@ func openIdentity(dir string, node base.NodeID, engine string) (*Identity, error
 			Hint: fmt.Sprintf("%s was written with --engine %s, not %s; the engine of a cluster never changes", dir, id.Engine, engine)}
 	}
 	return id, nil
+}
+
+// madeByVolume reports whether a name is one that a file system or a volume driver
+// puts into an otherwise empty directory.
+func madeByVolume(name string) bool {
+	switch name {
+	case "lost+found", ".snapshot", ".snapshots", ".snap", ".zfs", "aquota.user", "aquota.group", ".DS_Store", ".keep", ".gitkeep":
+		return true
+	}
+	return strings.HasPrefix(name, ".Trash")
+}
+
+// freshVolume reports whether dir is a new volume mounted inside the data directory,
+// such as one for the Raft log.
+func freshVolume(dir string) bool {
+	entries, err := os.ReadDir(dir)
+	return err == nil && len(entries) > 0 && !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return !madeByVolume(e.Name()) })
 }
 
 // fromCopy reads the copy of a damaged identity and makes the file whole again.
@@ -147,7 +173,10 @@ func parseIdentity(raw []byte) (*Identity, error) {
 	if err := json.Unmarshal(f.Identity, &v); err != nil {
 		return nil, fmt.Errorf("parsing: %v: %w", err, base.ErrCorrupt)
 	}
-	if v.Version != identityVersion {
+	if v.Version > formatVersion {
+		return nil, errNewerVersion(v.Version, formatVersion)
+	}
+	if v.Version < identityVersion {
 		return nil, fmt.Errorf("version %d: %w", v.Version, base.ErrFormatVersion)
 	}
 	id := &Identity{}

@@ -44,7 +44,7 @@ func versioned(t *testing.T, raw []byte, field string, parse func([]byte) error)
 	if err := json.Unmarshal(raw, &f); err != nil {
 		t.Fatal(err)
 	}
-	body := bytes.Replace(f[field], []byte(`"version":1`), []byte(`"version":2`), 1)
+	body := bytes.Replace(f[field], []byte(`"version":1`), []byte(`"version":99`), 1)
 	if bytes.Equal(body, f[field]) {
 		t.Fatalf("no version in %s", body)
 	}
@@ -58,7 +58,7 @@ func versioned(t *testing.T, raw []byte, field string, parse func([]byte) error)
 		t.Fatal(err)
 	}
 	if err := parse(b); !errors.Is(err, base.ErrFormatVersion) || errors.Is(err, base.ErrCorrupt) {
-		t.Errorf("version 2: %v", err)
+		t.Errorf("version 99: %v", err)
 	}
 }
 

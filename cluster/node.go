@@ -44,6 +44,8 @@ const (
 	methodHello         = uint8(12)
 	methodScrub         = uint8(13)
 	methodProgress      = uint8(14)
+	methodIntroduce     = transport.MethodIntroduce
+	methodLockVersion   = uint8(16)
 )
 
 // Node is one server of a cluster. Make it with New, then Start; Close it when
@@ -87,6 +89,11 @@ type Node struct {
 	addresses addressBook
 	leaders   leaderTable
 	remover   *remover
+	witness   *witness
+	// seal is how far the Raft log must reach when it is opened.
+	seal raftlog.Seal
+	// followedVersion is the cluster version last acted on; owned by reconcileLoop.
+	followedVersion int
 
 	mu struct {
 		sync.Mutex
@@ -125,13 +132,16 @@ func New(o Options) (*Node, error) {
 	ok := false
 	defer func() {
 		if !ok {
-			n.closeFiles()
+			if n.transport != nil {
+				_ = n.transport.Close() // not started: nothing can fail
+			}
+			n.closeFiles(false)
 		}
 	}()
 	if err := n.openDir(); err != nil {
 		return nil, err
 	}
-	if err := n.openLog(); err != nil {
+	if err := n.loadBoots(); err != nil {
 		return nil, err
 	}
 	var err error
@@ -146,6 +156,9 @@ func New(o Options) (*Node, error) {
 	if err := n.openTransport(); err != nil {
 		return nil, err
 	}
+	if err := n.boot(); err != nil {
+		return nil, err
+	}
 	ok = true
 	return n, nil
 }
@@ -158,6 +171,9 @@ func (n *Node) openDir() error {
 		}
 	}
 	lock, err := vfs.OS.Lock(filepath.Join(n.opts.DataDir, "LOCK"))
+	if err != nil && !errors.Is(err, base.ErrConflict) {
+		return fmt.Errorf("data-dir: %w; give a directory that this user can write to", err)
+	}
 	if err != nil {
 		return &base.Error{Cause: base.ErrIdentity, Field: "data-dir", Ordinal: -1,
 			Hint: fmt.Sprintf("%s is in use by another process (%v); stop it, or use another directory", n.opts.DataDir, err)}
@@ -166,6 +182,9 @@ func (n *Node) openDir() error {
 	id, err := openIdentity(n.opts.DataDir, n.opts.NodeID, n.opts.Driver.Name())
 	if err != nil {
 		return err
+	}
+	if id.Version > n.opts.MaxClusterVersion {
+		return errNewerVersion(id.Version, n.opts.MaxClusterVersion)
 	}
 	n.mu.identity = *id
 	if n.remover, err = newRemover(filepath.Join(n.opts.DataDir, removedDir), n.logger, n.disk.low.Load); err != nil {
@@ -195,6 +214,9 @@ func (n *Node) openLog() error {
 		return err
 	}
 	log, boots, err := n.tryLog(dir, opts)
+	if refusal := n.refuseTruncated(err); refusal != nil {
+		return refusal
+	}
 	if errors.Is(err, base.ErrCorrupt) || errors.Is(err, base.ErrDamaged) {
 		if aerr := n.keepLogAside(dir, err); aerr != nil {
 			return aerr
@@ -241,16 +263,20 @@ func (n *Node) expectNewLog(dir string) error {
 	if n.mu.identity.RaftLog == "" {
 		return nil
 	}
-	names, err := n.opts.Log.FS.List(dir)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("looking for the raft log: %w", err)
-	}
-	// A file system that is mounted here alone may have its own directory.
-	if len(names) > 0 && !slices.Equal(names, []string{"lost+found"}) {
-		return nil
+	if gone, err := n.logIsGone(dir); err != nil || !gone {
+		return err
 	}
 	n.logger.Error("this node's raft log is gone; every replica is rebuilt from its peers")
 	return n.forgetLog()
+}
+
+// logIsGone reports whether the log's directory holds nothing of a log.
+func (n *Node) logIsGone(dir string) (bool, error) {
+	names, err := n.opts.Log.FS.List(dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return false, fmt.Errorf("looking for the raft log: %w", err)
+	}
+	return !slices.ContainsFunc(names, func(name string) bool { return name != "LOCK" && !madeByVolume(name) }), nil
 }
 
 // forgetLog makes durable that the next log is a new one, and that the node's
@@ -268,6 +294,9 @@ func (n *Node) forgetLog() error {
 // tryLog opens the log and checks that it is this node's, and not older than
 // the node remembers.
 func (n *Node) tryLog(dir string, opts raftlog.Options) (*raftlog.Log, uint64, error) {
+	if n.seal.Log == n.mu.identity.RaftLog {
+		opts.Seal = n.seal
+	}
 	log, err := raftlog.Open(dir, opts)
 	if err != nil {
 		return nil, 0, fmt.Errorf("opening the raft log: %w", err)
@@ -302,7 +331,7 @@ func (n *Node) openTransport() error {
 		Network: n.opts.Network, ListenAddr: n.opts.RaftAddr,
 		Identity: transport.Identity{Cluster: id.Cluster, Node: id.Node, Disk: id.Disk, Engine: id.Engine},
 		Resolver: n.resolve, CheckPeer: n.checkPeer, Logger: n.logger, Registerer: n.opts.Registerer,
-		PingInterval: pingInterval(n.opts.ElectionTimeout),
+		PingInterval: pingInterval(n.opts.ElectionTimeout), OtherAddrs: n.otherAddrs, Introducer: n.witness,
 	})
 	if err != nil {
 		return err
@@ -312,6 +341,8 @@ func (n *Node) openTransport() error {
 	t.HandlePoll(n.answerPoll)
 	t.ServeFiles(n.serveFile)
 	t.Handle(methodAdmission, n.serveAdmission)
+	t.Handle(methodIntroduce, n.witness.serve)
+	t.Handle(methodLockVersion, n.serveLockVersion)
 	n.serveAdmin()
 	return nil
 }
@@ -327,6 +358,7 @@ func (n *Node) Start() error {
 			return err
 		}
 	}
+	n.spawn(n.witness.run)
 	n.spawn(n.reconcileLoop)
 	n.spawn(n.checkLoop)
 	n.spawn(n.disk.run)
@@ -517,7 +549,8 @@ func (n *Node) Close() error {
 		errs = append(errs, s.group.close())
 		s.store.Close()
 	}
-	errs = append(errs, n.transport.Close(), n.closeFiles())
+	n.witness.leave()
+	errs = append(errs, n.transport.Close(), n.closeFiles(true))
 	return errors.Join(errs...)
 }
 
@@ -537,10 +570,13 @@ func closeAll(replicas []*replica) []error {
 	return errs
 }
 
-func (n *Node) closeFiles() error {
+func (n *Node) closeFiles(booted bool) error {
 	var errs []error
 	if n.log != nil {
 		errs = append(errs, n.log.Close())
+	}
+	if booted {
+		n.sealLog()
 	}
 	if n.lock != nil {
 		errs = append(errs, n.lock.Close())

@@ -51,7 +51,7 @@ type Options struct {
 	// Registerer for metrics; nil: not exported.
 	Registerer prometheus.Registerer
 	// OnFatal is called once when the node cannot go on (its disk failed a
-	// write or an fsync): the process must end. Required.
+	// write or an fsync, or ErrStaleDirectory): the process must end. Required.
 	OnFatal func(error)
 	// WallClock is the node's wall clock; a seam for fault injection. Default
 	// time.Now. Only the polls of W5 and operation timestamps use it; leases do not.
@@ -114,6 +114,9 @@ type Options struct {
 	// AppliedLagBound is the lag, in entries, up to which a replica counts as
 	// ready. Default 10,000.
 	AppliedLagBound uint64
+	// MaxClusterVersion is the highest cluster version that the node offers; a seam
+	// for tests of upgrades. Default: the highest that this build supports.
+	MaxClusterVersion int
 }
 
 // Gossip is what cluster needs of a gossip implementation (CL6).
@@ -163,6 +166,7 @@ func (o *Options) EnsureDefaults() {
 	def(&o.ChangelogMaterializeBytes, 64<<20)
 	def(&o.ChangelogSegmentBytes, int(failpoint.Int("cluster.changelog-segment-bytes", 4<<20)))
 	def(&o.ChangelogSegmentAge, 10*time.Second)
+	def(&o.MaxClusterVersion, formatVersion)
 	def(&o.AppliedLagBound, 10_000)
 	def(&o.ScrubInterval, 24*time.Hour)
 	def(&o.ScrubBytesPerSecond, 16<<20)
@@ -206,6 +210,7 @@ func (o *Options) Validate() error {
 	need(o.CheckpointRetain >= 1, "checkpoint-retain", "keep at least 1")
 	need(o.CheckpointTimeout > 0, "checkpoint-timeout", "give a time")
 	need(o.ChangelogMaterializeBytes > 0, "changelog-materialize-bytes", "give bytes")
+	need(o.MaxClusterVersion >= 0 && o.MaxClusterVersion <= formatVersion, "MaxClusterVersion", "give a version that this build supports")
 	need(o.OrphanGrace > 0, "OrphanGrace", "give a time")
 	need(o.ElectionTimeout >= 20*time.Millisecond, "ElectionTimeout", "use at least 20 ms")
 	return errors.Join(errs...)

@@ -35,6 +35,7 @@ func (n *Node) reconcileLoop() {
 }
 
 func (n *Node) reconcile(v *meta.View) {
+	n.followVersion(v)
 	peers := map[base.NodeID]string{}
 	for _, rec := range v.Nodes() {
 		if rec.ID != n.opts.NodeID && rec.RaftAddr != "" {
@@ -114,6 +115,8 @@ func (n *Node) asks(rec *meta.Shard, self *meta.Replica) bool {
 	switch {
 	case n.mu.closed:
 		return false
+	case n.mu.identity.Rejoin && self != nil && self.Generation > n.mu.identity.Replicas[rec.ID]:
+		return false // it may have existed; finishRejoin decides
 	case have == nil:
 		// A node that restarts may see records that are older than what it did:
 		// they ask for nothing. A replica that it had once is never had again.
@@ -206,6 +209,7 @@ func (n *Node) checkLoop() {
 		}
 		s := n.system.Load()
 		n.renewOwnRecord(s, v)
+		n.withdrawRejoin(s, v)
 		if _, err := s.leading(); err == nil {
 			n.leadSystem(s, v)
 		}

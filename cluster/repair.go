@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -31,6 +30,9 @@ type damageReport struct {
 // starts the new replica empty. It waits while the others are no quorum by
 // themselves: what this replica still holds may then be the last copy.
 func (n *Node) reportDamage() {
+	if n.Identity().Rejoin {
+		return // finishRejoin would take the new generations for lost ones
+	}
 	n.mu.Lock()
 	var damaged []damageReport
 	for id, r := range n.mu.replicas {
@@ -170,10 +172,7 @@ type rejoinRequest struct {
 func (n *Node) rejoin() {
 	for {
 		id := n.Identity()
-		if n.isSystemMember() {
-			if err := n.changeIdentity(func(id *Identity) { id.Rejoin = false }); err != nil {
-				n.fatal(err)
-			}
+		if n.isSystemMember() && n.finishRejoin() == nil {
 			return
 		}
 		msg, err := json.Marshal(rejoinRequest{Node: id.Node, Disk: id.Disk, Generation: id.SystemGeneration})
@@ -181,7 +180,7 @@ func (n *Node) rejoin() {
 			n.fatal(err)
 			return
 		}
-		for _, peer := range slices.Sorted(maps.Keys(n.addresses.all())) {
+		for _, peer := range n.peers() {
 			ctx, cancel := context.WithTimeout(n.ctx, 5*time.Second)
 			_, err = n.transport.Call(ctx, peer, methodRejoin, msg)
 			cancel()

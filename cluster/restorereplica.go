@@ -160,7 +160,7 @@ func (r *replica) seed(rec *meta.Shard, self meta.Replica) error {
 		return &before.notSeeded
 	}
 	problem := fmt.Sprintf("shard %s on node %s: ", r.id, r.opts.NodeID)
-	if err := r.buildSeed(r.ctx, op.ID, rec, spec); err != nil {
+	if err := r.buildSeed(r.ctx, op.ID, rec, spec, v.SequenceFloor()); err != nil {
 		why := failed.note(r.id, err, fmt.Sprintf("restoring from checkpoint %s: %v", spec.Restore.Key, err))
 		r.node.noteRestore(problem, err.Error())
 		return why
@@ -204,7 +204,7 @@ func (r *replica) removeLeftOfSeed() {
 
 // buildSeed fetches the sources, makes a store of them, and makes that the
 // replica's first snapshot.
-func (r *replica) buildSeed(ctx context.Context, operation uint64, rec *meta.Shard, spec meta.FoundingSpec) error {
+func (r *replica) buildSeed(ctx context.Context, operation uint64, rec *meta.Shard, spec meta.FoundingSpec, floor uint64) error {
 	failpoint.Hit("cluster.restore.begin")
 	voters, err := rec.Seed.Voters(spec)
 	if err != nil {
@@ -225,7 +225,7 @@ func (r *replica) buildSeed(ctx context.Context, operation uint64, rec *meta.Sha
 	stores, err := r.openSources(ctx, fetched)
 	if err == nil {
 		err = raftfsm.Assemble(ctx, stores[0], stores[1:], raftfsm.Seed{Group: r.id, Birth: rec.Birth, Range: r.rng, Epoch: rec.Epoch,
-			Incarnation: spec.Restore.Incarnation, Index: rec.Seed.Index, Term: rec.Seed.Term, States: statesOf(c)})
+			Incarnation: spec.Restore.Incarnation, Index: rec.Seed.Index, Term: rec.Seed.Term, Sequence: floor, States: statesOf(c)})
 	}
 	for _, s := range stores[min(1, len(stores)):] {
 		err = errors.Join(err, s.Close())

@@ -23,6 +23,7 @@ func (n *Node) NodeStatus(context.Context) (*NodeStatus, error) {
 	id := n.Identity()
 	st := &NodeStatus{Cluster: id.Cluster, Version: Version, Engine: id.Engine, Uptime: time.Since(n.started),
 		Node: NodeInfo{ID: id.Node, RaftAddr: n.RaftAddr(), GRPCAddr: n.opts.GRPCAddr, HTTPAddr: n.opts.HTTPAddr, Zone: n.opts.Zone, Alive: true}}
+	st.Supports, st.DataVersion, st.Boots = n.versions(), id.Version, n.witness.status()
 	st.Ready, st.NotReadyReason = n.Ready()
 	if v, err := n.metaView(); err == nil {
 		st.Revision = v.Revision()
@@ -227,7 +228,7 @@ func (n *Node) Status(ctx context.Context) (*ClusterStatus, error) {
 	}
 	wg.Wait()
 	slices.SortFunc(out.Nodes, func(a, b NodeStatus) int { return strings.Compare(string(a.Node.ID), string(b.Node.ID)) })
-	out.Problems = append(problemsOf(out), n.rollbackProblems()...)
+	out.Problems = slices.Concat(problemsOf(out), bootProblems(out), n.rollbackProblems())
 	return out, nil
 }
 

@@ -145,8 +145,10 @@ func (s *system) restore(snaps raft.SnapshotStore, end uint64) error {
 			continue
 		}
 		// What the map refuses it refused the first time too.
-		if _, err := s.store.Apply(i, e.Data); err != nil && isFormatVersion(err) {
-			return fmt.Errorf("entry %d is of a newer version; upgrade this node: %w", i, err)
+		if _, err := s.store.Apply(i, e.Data); err != nil {
+			if err := unreadable(&e); err != nil {
+				return err
+			}
 		}
 	}
 	s.noted = s.store.Snapshot().Revision()

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"errors"
 	"fmt"
 	"io"
 
@@ -19,6 +18,8 @@ type systemFSM struct {
 	// fatal is called when the map cannot follow its log (base.ErrFormatVersion:
 	// a newer build wrote an entry); the replica must stop.
 	fatal func(error)
+	// stopped is why nothing more is applied; owned by raft's apply goroutine.
+	stopped error
 }
 
 // systemResult is what an entry's future responds.
@@ -30,16 +31,23 @@ type systemResult struct {
 // Apply implements raft.FSM.
 func (f *systemFSM) Apply(l *raft.Log) any {
 	failpoint.Hit("cluster.metadata.before-apply")
+	if f.stopped == nil {
+		f.stopped = unreadable(l)
+	}
+	if f.stopped != nil {
+		f.fatal(f.stopped)
+		return systemResult{err: f.stopped}
+	}
 	r, err := f.store.Apply(l.Index, l.Data)
 	failpoint.Hit("cluster.metadata.applied")
-	if err != nil && isFormatVersion(err) {
-		f.fatal(fmt.Errorf("the system group's log has an entry of a newer version; upgrade this node: %w", err))
-	}
 	return systemResult{result: r, err: err}
 }
 
 // Snapshot implements raft.FSM in O(1).
 func (f *systemFSM) Snapshot() (raft.FSMSnapshot, error) {
+	if f.stopped != nil {
+		return nil, f.stopped // it would stand for entries that were not applied
+	}
 	return &systemSnapshot{snap: f.store.Snapshot()}, nil
 }
 
@@ -65,4 +73,11 @@ func (s *systemSnapshot) Persist(sink raft.SnapshotSink) error {
 // Release implements raft.FSMSnapshot.
 func (s *systemSnapshot) Release() {}
 
-func isFormatVersion(err error) bool { return errors.Is(err, base.ErrFormatVersion) }
+// unreadable refuses a committed command that this build cannot decode. A newer
+// build applies it, so skipping it would make the copies differ (CL9).
+func unreadable(l *raft.Log) error {
+	if _, err := broadcast.DecodeCommand(l.Data); err != nil {
+		return fmt.Errorf("entry %d of the system group is of a newer version (%s); upgrade this node: %w", l.Index, err.Error(), base.ErrFormatVersion)
+	}
+	return nil
+}

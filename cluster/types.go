@@ -229,6 +229,11 @@ type NodeStatus struct {
 	Groups         []GroupStatus  `json:"groups"`
 	Uptime         time.Duration  `json:"uptimeNs"`
 	Revision       base.Revision  `json:"revision"`
+	// Supports, DataVersion (see NodeVersion) and Boots are zero for a build that
+	// knows only cluster version 1.
+	Supports    VersionRange `json:"supports,omitzero"`
+	DataVersion int          `json:"dataVersion,omitempty"`
+	Boots       *BootStatus  `json:"boots,omitempty"`
 }
 
 // ClusterStatus is the status of every node; those that did not answer are

@@ -65,6 +65,7 @@ type host struct {
 	// life is odd while a process lives, and another number for each.
 	life   atomic.Uint64
 	disk   *disk
+	net    *processNetwork
 	offset atomic.Int64 // of the wall clock, in nanoseconds
 }
 
@@ -111,6 +112,8 @@ func newWorld(t *testing.T, cfg Config, tr *trace) *world {
 // configure gives a process of a host its options.
 func (w *world) configure(i int, o *cluster.Options) {
 	h := w.hosts[i]
+	h.net = &processNetwork{Network: o.Network}
+	o.Network = h.net
 	o.Log = raftlog.Options{FS: h.disk.begin(), SegmentBytes: w.cfg.SegmentBytes, PreallocateBytes: 16 << 10, CacheBytes: 1 << 20,
 		GarbageBytes: 2 * w.cfg.SegmentBytes}
 	o.CommitTimeout, o.SyncLimit = w.cfg.CommitTimeout, w.cfg.SyncLimit
@@ -161,6 +164,7 @@ func (w *world) crash(i int) {
 		return
 	}
 	w.lookAt(i) // what it has promised so far
+	w.hosts[i].net.crashed.Store(true)
 	w.c.Net.Crash(name(i))
 	w.hosts[i].life.Add(1)
 	w.hosts[i].disk.end()

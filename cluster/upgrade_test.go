@@ -1,0 +1,142 @@
+package cluster_test
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/keelstate/keelstate/cluster"
+	"github.com/keelstate/keelstate/engine/state"
+	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/testcluster"
+)
+
+// upgradeKit is a cluster whose nodes offer the versions in builds; 0 is this build.
+type upgradeKit struct {
+	*kit
+	builds []int
+}
+
+func newUpgradeKit(t *testing.T, builds ...int) *upgradeKit {
+	t.Helper()
+	t.Parallel()
+	return &upgradeKit{builds: builds, kit: newKit(t, testcluster.Options{Configure: func(i int, o *cluster.Options) { o.MaxClusterVersion = builds[i] }})}
+}
+
+func (k *upgradeKit) restartWith(node, build int) {
+	k.t.Helper()
+	k.builds[node] = build
+	k.Restart(node)
+	k.waitHealthy()
+}
+
+func (k *upgradeKit) status() *cluster.UpgradeStatus {
+	k.t.Helper()
+	st, err := k.Node(0).UpgradeStatus(k.ctx())
+	if err != nil {
+		k.t.Fatal(err)
+	}
+	return st
+}
+
+func (k *upgradeKit) finalize(without ...base.NodeID) error {
+	_, err := k.Node(0).FinalizeUpgrade(k.ctx(), without, false)
+	return err
+}
+
+// refuses demands that f never succeeds, and that it comes to fail with text.
+func (k *kit) refuses(text string, f func() error) {
+	k.t.Helper()
+	k.Eventually("the refusal says "+text, func() error {
+		err := f()
+		if err == nil {
+			k.t.Fatalf("no refusal that says %q", text)
+		}
+		if strings.Contains(err.Error(), text) && base.OutcomeOf(err) == base.OutcomeNotApplied {
+			return nil
+		}
+		return err
+	})
+}
+
+func TestNewClusterStartsAtTheHighestVersion(t *testing.T) {
+	k := newUpgradeKit(t, 0, 0, 0)
+	if st := k.status(); st.Version < 2 || st.Version != st.Target || k.Node(2).Identity().Version != st.Version {
+		t.Fatalf("%+v", st)
+	}
+}
+
+func TestUpgradeIsReversibleUntilItIsFinalized(t *testing.T) {
+	k := newUpgradeKit(t, 0, 0, 1)
+	k.mustWrite(k.put("k", "first"))
+	k.refuses("n3 supports cluster versions up to 1", func() error { return k.finalize() })
+	k.restartWith(2, 0)
+	k.refuses("keelctl cluster upgrade finalize", func() error {
+		_, err := k.Node(0).AllowRejoin(k.ctx(), "n2", false)
+		return err
+	})
+	k.Eventually("a dry run passes", func() error { _, err := k.Node(0).FinalizeUpgrade(k.ctx(), nil, true); return err })
+	k.restartWith(1, 1)
+	k.restartWith(1, 0)
+	if st := k.status(); st.Version != 1 {
+		t.Fatalf("the version rose by itself: %+v", st)
+	}
+	for range 2 {
+		k.Eventually("the upgrade is finalized", func() error { return k.finalize() })
+	}
+	if st := k.status(); st.Version != st.Target || st.Version < 2 {
+		t.Fatalf("%+v", st)
+	}
+	k.Stop(1)
+	k.builds[1] = 1
+	if err := k.TryStart(1); !errors.Is(err, base.ErrFormatVersion) {
+		t.Fatalf("a downgrade after finalizing: %v", err)
+	}
+	k.wantValue("first")
+}
+
+func TestFinalizeWithoutALostNode(t *testing.T) {
+	k := newUpgradeKit(t, 0, 0, 1)
+	k.Stop(2)
+	k.refuses("--without n3", func() error { return k.finalize() })
+	k.refuses("not a member", func() error { return k.finalize("n3", "n9") })
+	k.Eventually("the upgrade is finalized", func() error { return k.finalize("n3") })
+	err := k.TryStart(2)
+	if err == nil {
+		eventually(t, "the old build exits", func() bool { err = k.Fatal(2); return err != nil })
+	}
+	if !strings.Contains(err.Error(), "cluster version") {
+		t.Fatalf("the old build returns: %v", err)
+	}
+	k.restartWith(2, 0)
+	eventually(t, "its directory is marked", func() bool { return k.Node(2).Identity().Version == k.status().Version })
+}
+
+// W6: a client of a lost cluster holds versions that were given out after the
+// checkpoint. No cluster restored from it gives them out again.
+func TestRestoredClustersReuseNoVersion(t *testing.T) {
+	t.Parallel()
+	source := newRouter(newCheckpointKit(t, testcluster.Options{Nodes: 1, Configure: calm}))
+	source.update(source.put("k", "checkpointed"))
+	uri := source.mustCreate().URI
+	var highest uint64
+	write := func(r *router) {
+		t.Helper()
+		for range 5 {
+			r.update(r.put("k", "later"))
+			reply, err := r.Node(0).Read(r.ctx(), &cluster.ReadRequest{Route: r.routeOf("k"), Queries: []state.Query{{State: r.values, Kind: state.QueryGet, Key: []byte("k")}}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			version := reply.Answers[0].Version
+			if version <= highest || version >= 1<<53 {
+				t.Fatalf("version %d follows %d", version, highest)
+			}
+			highest = version
+		}
+	}
+	write(source)
+	for range 2 {
+		write(source.sharing(testcluster.Options{Nodes: 1}).restored(uri))
+	}
+}
