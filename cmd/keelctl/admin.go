@@ -26,7 +26,7 @@ var slowCall = keel.AttemptTimeout(0)
 
 func (a *app) clusterCommand() *cobra.Command {
 	c := &cobra.Command{Use: "cluster", Short: "Initialize and inspect the cluster", Example: "  keelctl cluster status"}
-	c.AddCommand(a.clusterInit(), a.clusterStatus())
+	c.AddCommand(a.clusterInit(), a.clusterStatus(), a.clusterUpgrade())
 	return c
 }
 
@@ -167,8 +167,8 @@ func (a *app) topology(ctx context.Context) (t *keelstatepb.Topology, err error)
 }
 
 func (a *app) nodeCommand() *cobra.Command {
-	c := &cobra.Command{Use: "node", Short: "Inspect nodes", Example: "  keelctl node list"}
-	c.AddCommand(&cobra.Command{
+	c := &cobra.Command{Use: "node", Short: "Inspect and recover nodes", Example: "  keelctl node list"}
+	c.AddCommand(a.nodeRejoin(), &cobra.Command{
 		Use: "list", Short: "List the nodes of the cluster", Args: cobra.NoArgs,
 		Example: "  keelctl node list\n  keelctl node list -o jsonl --columns id,grpc",
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -76,6 +76,10 @@ var columns = map[string]string{
 	"scan":                keyColumns + " userKey value null version",
 	"version":             "version revision go platform",
 	"config explain":      "setting value origin",
+
+	"cluster upgrade status":   upgradeColumns,
+	"cluster upgrade finalize": upgradeColumns,
+	"node rejoin":              "node replicas",
 }
 
 // checkColumns refuses columns that the command never prints.

@@ -57,6 +57,7 @@ func leaves(c *cobra.Command) []*cobra.Command {
 // the order in which they have to run.
 var lines = [][]string{
 	{"version"}, {"config", "explain"}, {"cluster", "status"}, {"node", "list"}, {"shard", "list"}, {"operation", "list"},
+	{"cluster", "upgrade", "status"}, {"cluster", "upgrade", "finalize", "--yes"},
 	{"operation", "show", "1"}, {"operation", "watch", "1"},
 	{"state", "declare", "k", "v", "--kind", "value", "--value-type", "int64"},
 	{"state", "declare", "k", "l", "--kind", "list"},
@@ -134,6 +135,9 @@ func TestEveryCommand(t *testing.T) {
 			}
 		}
 	}
+	const rejoin = "keelctl node rejoin" // it needs a cluster that has lost a node
+	covered[rejoin] = true
+	noteKeys(t, printed, rejoin, rejoinStoppedNode(t))
 	for _, leaf := range leaves(root) {
 		path := strings.TrimPrefix(leaf.CommandPath(), "keelctl ")
 		if known, seen := sorted(strings.Fields(columns[path])), sorted(slices.Collect(maps.Keys(printed[leaf.CommandPath()]))); len(seen) > 0 || len(known) == 0 {

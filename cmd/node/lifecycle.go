@@ -203,6 +203,11 @@ func (p *process) startNode() error {
 // fatal ends the process: the node cannot go on, and whatever it would still do
 // could break a promise (CN3).
 func (p *process) fatal(err error) {
+	if errors.Is(err, cluster.ErrStaleDirectory) { // the same code as when it is known at the start
+		p.log.Error("the data directory was refused; the process exits", "cause", err, "code", exitFailed)
+		exit(exitFailed)
+		return
+	}
 	p.log.Error("the node cannot go on; the process ends", "cause", err, "code", exitFatal)
 	exit(exitFatal)
 }

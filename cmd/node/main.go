@@ -112,7 +112,7 @@ A new node waits until keelctl cluster init makes it part of a cluster.`,
 	root.CompletionOptions.HiddenDefaultCmd = true
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usageError{err} })
 	register(root.Flags(), nodeSettings())
-	root.AddCommand(newConfigCommand(environ), newDevCommand(), newVersionCommand(), newDebugCommand(environ))
+	root.AddCommand(newConfigCommand(environ), newDevCommand(), newVersionCommand(), newDebugCommand(environ), newAcceptDataLossCommand())
 	return root
 }
 
