@@ -15,6 +15,9 @@ const (
 	// VersionBootHistory requires a boot history of every node, and adds Node.Rejoin
 	// and the sequence floor of restored shards.
 	VersionBootHistory = 2
+	// VersionStateModel adds broadcast and operator state, TTL, client functions and
+	// value schemas.
+	VersionStateModel = 2
 )
 
 // Version is the cluster version, or 0 before the cluster is initialized.
