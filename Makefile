@@ -67,7 +67,7 @@ runtests := $(GO) run ./internal/ci/runtests
 jepsen_run = bin/keelstate-jepsen run $(if $(SEED),--seed $(SEED)) --revision "$$(git describe --always --dirty --abbrev=12)"
 
 .PHONY: help deps tools build node keelctl flights harness jepsen soak rocksdb-release check test test-long unit race stress chaos mutants \
-  meta crash fuzz bench demo up down status lint golangci proto proto-check fmt vet clean
+  meta crash compat compat-short fuzz bench demo up down status lint golangci proto proto-check fmt vet clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-16s %s\n", $$1, $$2}' $(firstword $(MAKEFILE_LIST))
@@ -123,6 +123,12 @@ meta: deps ## random operations against a model
 
 crash: deps ## tests that crash or kill what they test
 	@$(runtests) -stages crash
+
+compat: deps ## compatibility with commit 2684d80, including a rolling upgrade under load
+	@$(runtests) -stages compat -long
+
+compat-short: deps ## the part of it that make test runs; needs no git history
+	@$(runtests) -stages compat
 
 chaos: deps ## simulated clusters, and real ones under faults, for some minutes
 	@$(runtests) -stages chaos

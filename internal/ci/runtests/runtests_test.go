@@ -290,8 +290,8 @@ func TestChoose(t *testing.T) {
 		opts options
 		want string
 	}{
-		{options{}, "checks unit race meta crash chaos demo"},
-		{options{long: true}, "checks unit race meta crash chaos demo fuzz"},
+		{options{}, "checks unit race meta crash compat chaos demo"},
+		{options{long: true}, "checks unit race meta crash compat chaos demo fuzz"},
 		{options{stages: "race,unit"}, "unit race"},
 		{options{stages: "fuzz"}, "fuzz"},
 		{options{stages: "units"}, `there is no stage "units"`},

@@ -52,6 +52,7 @@ func stages() []stage {
 		{"race", "the concurrent packages under the race detector", 13 * time.Minute, true, runRace},
 		{"meta", "random operations against a model", 6 * time.Minute, true, runMeta},
 		{"crash", "tests that crash or kill what they test", 8 * time.Minute, true, runCrash},
+		{"compat", "data and interfaces of the released version", 8 * time.Minute, true, runCompat},
 		{"chaos", "simulated clusters, and real ones under faults", 8 * time.Minute, true, runChaos},
 		{"demo", "three nodes, the flights job, a killed leader", 6 * time.Minute, true, runDemo},
 		{"fuzz", "each fuzz target for a while", 60 * time.Minute, false, runFuzz},
@@ -84,7 +85,7 @@ func runUnit(ctx context.Context, r *runner) tally {
 	if err != nil {
 		return failure("unit", "go list", err.Error())
 	}
-	return r.goTest(ctx, "unit", pkgs, "-skip", crashTests, "-parallel", clustersAtOnce)
+	return r.goTest(ctx, "unit", pkgs, "-skip", crashTests+"|"+compatTests, "-parallel", clustersAtOnce)
 }
 
 func runRace(ctx context.Context, r *runner) tally {
@@ -97,7 +98,7 @@ func runRace(ctx context.Context, r *runner) tally {
 	if err != nil {
 		return failure("race", "go list", err.Error())
 	}
-	return r.goTest(ctx, "race", pkgs, "-race", "-skip", crashTests)
+	return r.goTest(ctx, "race", pkgs, "-race", "-skip", crashTests+"|"+compatTests)
 }
 
 func runMeta(ctx context.Context, r *runner) tally {

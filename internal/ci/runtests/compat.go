@@ -1,0 +1,22 @@
+package main
+
+import "context"
+
+// compatTests matches the tests of the stage compat.
+const compatTests = "^TestCompat"
+
+// runCompat compares this tree with the recorded baseline. A long run also builds
+// the baseline, which needs the git history, and runs both versions together.
+func runCompat(ctx context.Context, r *runner) tally {
+	// Never cached: the tests build programs from sources that they do not import.
+	args := []string{"-count=1", "-parallel", clustersAtOnce, "-run", compatTests}
+	var t tally
+	if r.opts.long {
+		if t = r.check(ctx, "compat", "building the baseline", "build/baseline.sh"); len(t.Failed) > 0 {
+			return t
+		}
+		args = append(args, "-tags", "compat")
+	}
+	t.add(r.goTest(ctx, "compat", []string{"./internal/compat", "./internal/crashtest"}, args...))
+	return t
+}
