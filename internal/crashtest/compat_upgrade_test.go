@@ -143,10 +143,10 @@ func expectNativeParts(t *testing.T, dir string) {
 	t.Helper()
 	missing := map[string]string{ // text, and the files to find it in
 		"memtable_factory=keelstate.memtables.v1": "OPTIONS-*",
-		".point.sum128.":                          "OPTIONS-*",
-		"keelstate.merge.1.v1":                    "*.sst",
-		"keelstate.filters.v1":                    "*.sst",
-		"partitionedfilter.":                      "*.sst",
+		".point.sum128.":       "OPTIONS-*",
+		"keelstate.merge.1.v1": "*.sst",
+		"keelstate.filters.v1": "*.sst",
+		"partitionedfilter.":   "*.sst",
 	}
 	noError(t, filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
