@@ -120,7 +120,7 @@ func ParseName(name string) (key string, err error) {
 	case len(parts) == 3 && parts[1] == savepointsPart:
 		keyOf = SavepointKey
 		fallthrough
-	case len(parts) == 3 && parts[1] == checkpointsPart, len(parts) == 2 && !literal && strings.Trim(parts[1], "0123456789") == "":
+	case len(parts) == 3 && parts[1] == checkpointsPart, len(parts) == 2 && !literal && strings.Trim(parts[1], "+0123456789") == "":
 		number, err := strconv.ParseUint(parts[len(parts)-1], 10, 64)
 		if err != nil || number == 0 || checkPrefix("cluster", parts[0]) != nil {
 			return "", refused
