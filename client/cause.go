@@ -89,3 +89,22 @@ func (e *Error) condition() string {
 	}
 	return text
 }
+
+// limitOf names the limits of a field such as "mutations[0].key". A shard records
+// only the reason and the field of a refused write, so its answer has no hint.
+func limitOf(field string) string {
+	name, _, _ := strings.Cut(field[strings.LastIndexByte(field, '.')+1:], "[")
+	switch name {
+	case "key", "user_key", "namespace":
+		return "a key, user key or namespace has at most 32 KiB"
+	case "value", "bytes":
+		return "a value has at most 4 MiB"
+	case "elements", "entries":
+		return "a mutation has at most 100000 elements or entries and 8 MiB; an element or accumulator has at most 4 MiB, a topk element 1 KiB"
+	case "sources":
+		return "a merge has at most 100000 sources with names of at most 32 KiB, and a limited size; merge fewer at a time"
+	case "mutations":
+		return "a request has at most 10000 mutations and 8 MiB for one shard; an accumulator has at most 4 MiB"
+	}
+	return ""
+}

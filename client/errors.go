@@ -161,6 +161,9 @@ func fromStatus(err error) *Error {
 func fromDetail(d *keelstatepb.ErrorDetail) *Error {
 	e := asError(apierr.FromDetail(d))
 	e.Code, e.Retryable = Code(d.GetReason()), d.GetRetryable()
+	if e.Code == base.ErrTooLarge.Reason && e.Hint == "" {
+		e.Hint = limitOf(e.Field)
+	}
 	switch d.GetOutcome() {
 	case keelstatepb.Outcome_OUTCOME_NOT_APPLIED:
 		e.Outcome = OutcomeNotApplied

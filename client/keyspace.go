@@ -126,7 +126,7 @@ func (c *Client) Drop(ctx context.Context, keyspace, name string) error {
 
 // States lists the declared states of a keyspace, or of all if it is empty.
 func (c *Client) States(ctx context.Context, keyspace string) ([]Declaration, error) {
-	if err := checkName("keyspace", keyspace); err != nil && keyspace != "" {
+	if err := checkName("keyspace", keyspace, maxStateNameBytes); err != nil && keyspace != "" {
 		return nil, err
 	}
 	var resp *keelstatepb.ListStatesResponse

@@ -65,7 +65,7 @@ func (c *Client) node(address string) (*node, error) {
 	if !c.opts.credentials {
 		dial = append(dial, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	}
-	dial = append(dial, grpc.WithChainUnaryInterceptor(refuseUnencodable, markUnsent, c.nameCluster), grpc.WithChainStreamInterceptor(markUnopened, c.nameClusterOnStream))
+	dial = append(dial, grpc.WithChainUnaryInterceptor(refuseMalformed, markUnsent, c.nameCluster), grpc.WithChainStreamInterceptor(markUnopened, c.nameClusterOnStream))
 	conn, err := grpc.NewClient("passthrough:///"+address, append(dial, c.opts.dial...)...)
 	if err != nil {
 		return nil, fmt.Errorf("connecting to %s: %w: %w", address, ErrUnavailable, err)

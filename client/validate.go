@@ -54,29 +54,37 @@ func (o *options) checkEndpoint(field, endpoint string) error {
 	return CheckAddress(field, endpoint)
 }
 
-// maxIdentifierBytes is the server's limit for the name of a keyspace or state.
-const maxIdentifierBytes = 128
+// The server's limits for the name of a keyspace or state, and of a participant.
+const (
+	maxStateNameBytes   = 128
+	maxParticipantBytes = 255
+)
 
-// checkName refuses a name that no keyspace or state can have.
-func checkName(field, name string) error {
+// checkName refuses a name that the cluster would not register.
+func checkName(field, name string, limit int) error {
 	forbidden := func(r rune) bool { return r == '/' || !unicode.IsPrint(r) }
-	if name == "" || len(name) > maxIdentifierBytes || !utf8.ValidString(name) || strings.ContainsFunc(name, forbidden) {
-		return invalid(field, fmt.Sprintf("%.80q is not a valid name; use 1 to %d bytes of printable UTF-8 without '/'", name, maxIdentifierBytes))
+	if name == "" || len(name) > limit || !utf8.ValidString(name) || strings.ContainsFunc(name, forbidden) {
+		return invalid(field, fmt.Sprintf("%.80q is not a valid name; use 1 to %d bytes of printable UTF-8 without '/'", name, limit))
 	}
 	return nil
 }
 
 func checkStateName(keyspace, name string) error {
-	if err := checkName("keyspace", keyspace); err != nil {
+	if err := checkName("keyspace", keyspace, maxStateNameBytes); err != nil {
 		return err
 	}
-	return checkName("name", name)
+	return checkName("name", name, maxStateNameBytes)
 }
 
-// refuseUnencodable refuses a request with text that is not UTF-8, which gRPC
-// would report as an internal error with an unknown outcome. Reads and writes of
-// state use streams, so they do not pay for the extra encoding.
-func refuseUnencodable(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+// refuseMalformed refuses a request with a malformed participant name, or with
+// text that is not UTF-8, which gRPC would report as an internal error.
+// Reads and writes of state use streams, so they do not pay for the extra encoding.
+func refuseMalformed(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+	if r, ok := req.(interface{ GetParticipant() string }); ok {
+		if err := checkName("participant", r.GetParticipant(), maxParticipantBytes); err != nil {
+			return err
+		}
+	}
 	if m, ok := req.(proto.Message); ok {
 		if _, err := proto.Marshal(m); err != nil {
 			return invalid("request", "names must be UTF-8 text: "+err.Error())

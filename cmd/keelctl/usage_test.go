@@ -11,7 +11,7 @@ func TestMalformedInputIsRefusedWithoutACluster(t *testing.T) {
 	for _, line := range []string{
 		"node list --endpoints http://" + on, "cluster status --wait 1m --endpoints 127.0.0.1", "checkpoint create --endpoints " + on + "/",
 		"state declare k \xff --kind value", "state list \xff", "value get a/b v --key k", "state drop k \x1b --yes", "participant remove \xff --yes",
-		"shard transfer 1 --to \xff", "cluster init --nodes n1=http://" + on, "cluster init --nodes a/b=" + on,
+		"participant remove a/b --yes", "shard transfer 1 --to \xff", "cluster init --nodes n1=http://" + on, "cluster init --nodes a/b=" + on,
 		"value set k v x --key k --value-file -", "value set k v --key k --value-file testdata/absent",
 	} {
 		if f := failing(t, on, io.Discard, append(strings.Fields(line), "-o", "json")...); f.ExitCode != exitUsage || f.Outcome != "not applied" {
