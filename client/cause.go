@@ -13,7 +13,7 @@ import (
 func fromNode(address string, err error) *Error {
 	e := fromStatus(err)
 	if apierr.DetailOf(err) == nil && e.Code != base.ErrInvalid.Reason && e.Code != codeNotReady {
-		e.at(address)
+		e = e.at(address)
 	}
 	return e
 }
@@ -102,7 +102,7 @@ func limitOf(field string) string {
 	case "elements", "entries":
 		return "a mutation has at most 100000 elements or entries and 8 MiB; an element or accumulator has at most 4 MiB, a topk element 1 KiB"
 	case "sources":
-		return "a merge has at most 100000 sources with names of at most 32 KiB, and a limited size; merge fewer at a time"
+		return "a merge has at most 100000 sources with names of at most 32 KiB, and copies at most 1000000 elements and 64 MiB"
 	case "mutations":
 		return "a request has at most 10000 mutations and 8 MiB for one shard; an accumulator has at most 4 MiB"
 	}

@@ -438,9 +438,9 @@ func (l *lane) withdraw(w *write, ctxErr error) *Error {
 	e := deadlineError(ctxErr, OutcomeUnknown)
 	e.Shard = l.shard
 	if w.flying {
-		e.at(l.address)
+		e = e.at(l.address)
 	}
-	e.because(l.why)
+	e = e.because(l.why)
 	if w.maybe || w.flying && !l.recallLocked(w) {
 		return e
 	}

@@ -204,7 +204,7 @@ func (c *Client) bare(ctx context.Context, p *part) (*keelstatepb.WriteResult, *
 		}
 		e.Shard = p.shard
 		if e.Code == codeDeadline {
-			e.because(why)
+			e = e.because(why)
 		}
 		why = rootCause(why, e)
 		if e.Code == codeIdentity && !others.everywhere(c, p.shard, node, e) {

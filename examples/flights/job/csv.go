@@ -62,7 +62,7 @@ func NewReader(r io.Reader) (*Reader, error) {
 	head := in.Header()
 	first, err := in.Next()
 	var bad *csvio.LineError
-	if err != nil && err != io.EOF && !errors.As(err, &bad) {
+	if err != nil && !errors.Is(err, io.EOF) && !errors.As(err, &bad) {
 		return nil, err
 	}
 	return &Reader{in: in, ahead: &result{first, err}, source: sourceID(head, first), formerSource: sourceID(head, csvio.Record{})}, nil
