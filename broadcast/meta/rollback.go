@@ -452,6 +452,9 @@ func (b *builder) turn(v *View, r *Rollback, nowMs uint64) {
 	b.expectCounter(v, counterSession) // nobody opens one meanwhile
 	cluster := *v.Cluster()
 	cluster.Incarnation = r.Incarnation
+	if v.Version() >= VersionStateModel {
+		b.advance(v, counterIncarnation, uint64(r.Incarnation)+1)
+	}
 	b.giveBack(v, r.Checkpoint, r.Incarnation)
 	b.replace(kindCluster, clusterKey, cluster.Revision, cluster)
 	for _, s := range v.RollbackShards(r.ID) {

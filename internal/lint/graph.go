@@ -153,6 +153,7 @@ func mayImport() map[string][]string {
 		"jepsen":               {"internal/base", "jepsen", "client", "api/apierr", "keygroup"},
 		"jepsen/wire":          {"internal/base", "api", "keygroup"},
 		"cmd/keelstate-jepsen": {"internal/base", "internal/buildinfo", "internal/cliout", "jepsen", "client", "cmd/keelstate-jepsen"},
+		"internal/nonkeyed":    {"internal/base", "internal/nonkeyed", "broadcast", "keygroup"},
 		"internal/cliout":      {},
 		"internal/ci":          {"internal/ci"},
 		"internal/crashtest":   {"client", "api"},
