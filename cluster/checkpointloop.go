@@ -227,6 +227,9 @@ func (n *Node) storeMetadata(ctx context.Context, v *meta.View, number uint64) (
 		return sum, 0, errNoObjectStore()
 	}
 	m, err := checkpoint.Metadata(v, number)
+	if err == nil {
+		m.Broadcast, m.Operator, err = n.system.Load().nonKeyed.Sections(v, number)
+	}
 	if err != nil {
 		return sum, 0, err
 	}

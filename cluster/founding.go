@@ -168,6 +168,9 @@ func (n *Node) place(ctx context.Context, s *system, op *meta.Operation, spec me
 			return errors.Join(err, n.advance(n.ctx, s, op, op.Phase, err.Error()))
 		}
 		n.restores.note(base.SystemGroup, nil, "")
+		if err := s.stageNonKeyed(ctx, from, op.ID, spec.Restore.Incarnation); err != nil {
+			return err
+		}
 		if err := n.restoreStates(ctx, s, from); err != nil {
 			return err
 		}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster/raftlog"
 	"github.com/keelstate/keelstate/cluster/transport"
 	"github.com/keelstate/keelstate/internal/base"
@@ -46,6 +47,7 @@ const (
 	methodProgress      = uint8(14)
 	methodIntroduce     = transport.MethodIntroduce
 	methodLockVersion   = uint8(16)
+	methodNonKeyed      = uint8(17)
 )
 
 // Node is one server of a cluster. Make it with New, then Start; Close it when
@@ -391,6 +393,7 @@ func (n *Node) joinSystem() error {
 	s.serveSystem()
 	n.system.Store(s)
 	n.spawn(func() { n.watchMetadata(s) })
+	n.spawn(func() { n.nonKeyedLoop(s) })
 	n.poke()
 	return nil
 }
@@ -399,8 +402,12 @@ func (n *Node) joinSystem() error {
 func (n *Node) watchMetadata(s *system) {
 	rev := s.store.Snapshot().Revision()
 	for s.store.WaitForRevision(n.ctx, rev+1) == nil {
+		before := rev
 		rev = s.store.Snapshot().Revision()
-		n.poke()
+		// Users' writes to the same map wake nobody.
+		if changes, err := s.store.Changes(meta.Prefix, before, rev); err != nil || len(changes) > 0 {
+			n.poke()
+		}
 	}
 }
 

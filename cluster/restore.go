@@ -12,6 +12,7 @@ import (
 
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/nonkeyed"
 	"github.com/keelstate/keelstate/snapshot"
 )
 
@@ -202,8 +203,9 @@ func (n *Node) canRestore(c *snapshot.Checkpoint) error {
 		return refuse("engine", fmt.Sprintf("the checkpoint is of engine %s, this node runs %s; start every node with --engine %s", c.Engine, n.opts.Driver.Name(), c.Engine))
 	case c.FormatVersion > formatVersion:
 		return refuse("restore", fmt.Sprintf("the checkpoint is of format version %d, this build writes %d; use a newer build", c.FormatVersion, formatVersion))
-	case len(c.Broadcast) > 0 || len(c.Operator) > 0:
-		return refuse("restore", "the checkpoint holds broadcast or operator state, which this build does not know; use a newer build")
+	}
+	if _, err := nonkeyed.ParseSections(c.Broadcast, c.Operator); err != nil {
+		return refuse("restore", err.Error())
 	}
 	want := restoredStates(c)
 	if err := want.Check(); err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/keelstate/keelstate/cluster/raftlog"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/failpoint"
+	"github.com/keelstate/keelstate/internal/nonkeyed/service"
 )
 
 // systemProposeTimeout bounds one proposal to the system group, forwarding
@@ -29,6 +30,8 @@ type system struct {
 	node   *Node
 	store  *broadcast.Store
 	mirror *meta.Mirror
+	// nonKeyed serves the users' part of the map.
+	nonKeyed *service.Service
 	// clock gives this leader's stamps; of its last term if it does not lead now.
 	clock atomic.Pointer[leaseClock]
 	// graceUntil is when a new leader begins to end sessions; nil or past: now.
@@ -48,6 +51,7 @@ func (n *Node) startSystem(generation uint64, bootstrap bool) (*system, error) {
 	id := base.MakeReplicaID(n.opts.NodeID, generation)
 	s := &system{node: n, noting: make(chan struct{}, 1), store: broadcast.New(broadcast.Options{})}
 	s.mirror = meta.NewMirror(s.store)
+	s.nonKeyed = service.New(systemGroup{s}, s.store)
 	if err := n.initGroup(&s.group, base.SystemGroup, id, generation); err != nil {
 		return nil, err
 	}
@@ -69,7 +73,7 @@ func (n *Node) startSystem(generation uint64, bootstrap bool) (*system, error) {
 			ID: raft.ServerID(id), Address: raft.ServerAddress(n.opts.NodeID), Suffrage: raft.Voter}}}
 	}
 	err = s.group.start(n.transport, groupHooks{
-		fsm: &systemFSM{store: s.store, fatal: n.fatal}, snaps: snaps,
+		fsm: &systemFSM{store: s.store, fatal: n.fatal, changed: s.nonKeyed.Applied}, snaps: snaps,
 		takeOffice: s.takeOffice, changed: n.poke,
 		applied: func() uint64 { return s.store.Snapshot().AppliedIndex() },
 		// A log that does not fit its promises is looked at by checkSystem at the
@@ -150,6 +154,7 @@ func (s *system) restore(snaps raft.SnapshotStore, end uint64) error {
 				return err
 			}
 		}
+		s.nonKeyed.Applied()
 	}
 	s.noted = s.store.Snapshot().Revision()
 	return nil
@@ -410,6 +415,9 @@ func (s *system) serveSystem() {
 			return nil, err
 		}
 		return json.Marshal(res)
+	})
+	t.Handle(methodNonKeyed, func(ctx context.Context, _ base.NodeID, req []byte) ([]byte, error) {
+		return s.nonKeyed.Serve(ctx, req)
 	})
 	t.Handle(methodSystemIndex, func(ctx context.Context, _ base.NodeID, _ []byte) ([]byte, error) {
 		index, err := s.readIndex(ctx)

@@ -18,6 +18,8 @@ type systemFSM struct {
 	// fatal is called when the map cannot follow its log (base.ErrFormatVersion:
 	// a newer build wrote an entry); the replica must stop.
 	fatal func(error)
+	// changed is called after each command that changed the map; may be nil.
+	changed func()
 	// stopped is why nothing more is applied; owned by raft's apply goroutine.
 	stopped error
 }
@@ -40,6 +42,9 @@ func (f *systemFSM) Apply(l *raft.Log) any {
 	}
 	r, err := f.store.Apply(l.Index, l.Data)
 	failpoint.Hit("cluster.metadata.applied")
+	if r.Changed && f.changed != nil {
+		f.changed()
+	}
 	return systemResult{result: r, err: err}
 }
 

@@ -144,6 +144,9 @@ func New(b Backend, o Options) (*Server, error) {
 	keelstatepb.RegisterClusterServer(s.grpc, &clusterService{s: s})
 	keelstatepb.RegisterAdminServer(s.grpc, &adminService{s: s})
 	keelstatepb.RegisterCheckpointsServer(s.grpc, &checkpointService{s: s})
+	if n, ok := b.(nonKeyedBackend); ok {
+		s.grpc.RegisterService(s.receivingInTurns(keelstatepb.NonKeyed_ServiceDesc), &nonKeyedService{s: s, backend: n})
+	}
 	if m, ok := b.(maintainer); ok {
 		keelstatepb.RegisterMaintenanceServer(s.grpc, &maintenanceService{backend: m})
 	}

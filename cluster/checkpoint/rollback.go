@@ -7,6 +7,7 @@ import (
 
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/nonkeyed"
 )
 
 // rollBack brings a running rollback on as soon as every shard is so far, or gives
@@ -23,7 +24,8 @@ func (c *Coordinator) rollBack(in *Input, r *meta.Rollback, propose proposeFunc)
 		return in.Leader(g)
 	}
 	timeout := time.Duration(r.TimeoutMs) * time.Millisecond
-	if in.View.RollbackReady(r, leader) {
+	staged := r.Phase != meta.PhaseRollbackPrepare || nonkeyed.Prepared(in.View, r)
+	if staged && in.View.RollbackReady(r, leader) {
 		if c.awaitsPreparation(in, r, timeout) {
 			return
 		}
@@ -35,6 +37,9 @@ func (c *Coordinator) rollBack(in *Input, r *meta.Rollback, propose proposeFunc)
 		return
 	}
 	reason := fmt.Sprintf("not prepared after %s", timeout)
+	if !staged {
+		reason += "; the leader of the system group could not read the broadcast and operator state, and its log says why"
+	}
 	for _, s := range in.View.RollbackShards(r.ID) {
 		if rec := in.View.Shard(s.Group); rec == nil || !s.PreparedQuorum(rec, leader(s.Group)) {
 			reason += fmt.Sprintf("; shard %s has %d replicas that are", s.Group, len(s.Prepared))

@@ -60,6 +60,10 @@ const (
 	// MaxFileName bounds the name in a file request.
 	MaxFileName = 1 << 10
 
+	// maxSystemSnapshot is MaxManifest for the system group, whose snapshot is the map
+	// itself: metadata, and users' non-keyed state of up to two incarnations.
+	maxSystemSnapshot = 64 << 20
+
 	fileChunk        = 128 << 10
 	maxSmallBody     = 16 << 10
 	maxPollGroups    = 4096
@@ -77,7 +81,7 @@ func maxBody(t frameType) int {
 	case typeAppend:
 		return MaxAppendFrame
 	case typeInstall:
-		return MaxManifest + maxConfiguration + maxSmallBody
+		return maxSystemSnapshot + maxConfiguration + maxSmallBody
 	case typeCall:
 		return MaxCall + maxSmallBody
 	case typePoll:

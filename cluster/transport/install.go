@@ -46,7 +46,11 @@ func (g *Group) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, arg
 	if g.quiet() {
 		return g.silenced()
 	}
-	if args.Size < 0 || args.Size > MaxManifest || args.SnapshotVersion != raft.SnapshotVersionMax {
+	limit := int64(MaxManifest)
+	if g.id == base.SystemGroup {
+		limit = maxSystemSnapshot
+	}
+	if args.Size < 0 || args.Size > limit || args.SnapshotVersion != raft.SnapshotVersionMax {
 		return fmt.Errorf("sending a snapshot of group %s with %d bytes, version %d: %w", g.id, args.Size, args.SnapshotVersion, base.ErrTooLarge)
 	}
 	manifest := make([]byte, args.Size)
