@@ -26,11 +26,13 @@ type Client struct {
 	topo      atomic.Pointer[topology]
 	// revision is the newest metadata revision, and barrier the newest
 	// checkpoint barrier, that any answer has named.
-	revision   atomic.Uint64
-	barrier    atomic.Uint64
-	refreshing atomic.Bool
-	budget     *budget
-	bytes      *semaphore.Weighted // of open writes
+	revision atomic.Uint64
+	barrier  atomic.Uint64
+	// nonKeyedSeen is the newest revision of non-keyed state in any answer.
+	nonKeyedSeen atomic.Uint64
+	refreshing   atomic.Bool
+	budget       *budget
+	bytes        *semaphore.Weighted // of open writes
 
 	mu struct {
 		sync.Mutex
@@ -165,13 +167,13 @@ func (c *Client) note(address string, err error) {
 	c.mu.Unlock()
 }
 
-func (c *Client) sawRevision(r uint64) {
-	for old := c.revision.Load(); r > old && !c.revision.CompareAndSwap(old, r); old = c.revision.Load() {
-	}
-}
+func (c *Client) sawRevision(r uint64) { raise(&c.revision, r) }
 
-func (c *Client) sawBarrier(b uint64) {
-	for old := c.barrier.Load(); b > old && !c.barrier.CompareAndSwap(old, b); old = c.barrier.Load() {
+func (c *Client) sawBarrier(b uint64) { raise(&c.barrier, b) }
+
+// raise makes n at least to.
+func raise(n *atomic.Uint64, to uint64) {
+	for old := n.Load(); to > old && !n.CompareAndSwap(old, to); old = n.Load() {
 	}
 }
 

@@ -21,6 +21,9 @@ type session struct {
 	ctx    context.Context // ends with the session
 	cancel context.CancelFunc
 	number atomic.Uint64 // newest request number given
+	// nonKeyedTurn holds one token for who owns nonKeyedSequence.
+	nonKeyedTurn     chan struct{}
+	nonKeyedSequence uint64
 
 	mu struct {
 		sync.Mutex
@@ -80,6 +83,7 @@ func (c *Client) openSession(ctx context.Context, opening chan struct{}) (*sessi
 	}
 	s := &session{client: c, id: got.GetId(), lease: time.Duration(got.GetLeaseMs()) * time.Millisecond}
 	s.ctx, s.cancel = context.WithCancel(c.ctx)
+	s.nonKeyedTurn = make(chan struct{}, 1)
 	s.mu.lanes = make(map[uint64]*lane)
 	c.mu.session = s
 	c.sawRevision(got.GetRevision())
