@@ -80,6 +80,24 @@ var columns = map[string]string{
 	"cluster upgrade status":   upgradeColumns,
 	"cluster upgrade finalize": upgradeColumns,
 	"node rejoin":              "node replicas",
+
+	"broadcast put":      revisionColumns,
+	"broadcast put-all":  revisionColumns,
+	"broadcast remove":   revisionColumns,
+	"broadcast clear":    revisionColumns,
+	"broadcast drop":     revisionColumns,
+	"opstate add":        revisionColumns,
+	"opstate update":     revisionColumns,
+	"opstate clear":      revisionColumns,
+	"opstate drop":       revisionColumns,
+	"broadcast get":      "value null " + revisionColumns,
+	"broadcast contains": "contains " + revisionColumns,
+	"broadcast entries":  "key value null " + revisionColumns,
+	"broadcast watch":    "event key value null " + revisionColumns,
+	"broadcast list":     "name keyType valueType entries bytes",
+	"opstate declare":    operatorListColumns,
+	"opstate list":       operatorListColumns + " elements bytes",
+	"opstate get":        "value",
 }
 
 // checkColumns refuses columns that the command never prints.

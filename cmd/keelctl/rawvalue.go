@@ -24,7 +24,8 @@ const (
 )
 
 // rawCommands print nothing but values.
-var rawCommands = []string{"keelctl value get", "keelctl map get", "keelctl reducing get", "keelctl aggregating get", "keelctl list get", "keelctl map values"}
+var rawCommands = []string{"keelctl value get", "keelctl map get", "keelctl reducing get", "keelctl aggregating get", "keelctl list get", "keelctl map values",
+	"keelctl broadcast get", "keelctl opstate get"}
 
 // checkRaw refuses -o raw where it has no meaning, before anything is sent.
 func (a *app) checkRaw(cmd *cobra.Command) error {

@@ -122,7 +122,7 @@ applied, 2 usage, 3 not found, 4 refused, 5 unavailable, 6 unhealthy,
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usage(err) })
 	root.AddCommand(a.clusterCommand(), a.nodeCommand(), a.shardCommand(), a.operationCommand(), a.checkpointCommand(), a.savepointCommand(), a.participantCommand(), a.stateCommand(),
 		a.valueCommand(), a.listCommand(), a.mapCommand(), a.reducingCommand(), a.aggregatingCommand(),
-		a.mergeCommand(), a.keysCommand(), a.scanCommand(), a.versionCommand(), a.configCommand())
+		a.broadcastCommand(), a.opstateCommand(), a.mergeCommand(), a.keysCommand(), a.scanCommand(), a.versionCommand(), a.configCommand())
 	root.InitDefaultCompletionCmd()
 	a.root = root
 	finish(root)

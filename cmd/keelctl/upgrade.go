@@ -11,6 +11,7 @@ import (
 	"github.com/keelstate/keelstate/api/apierr"
 	"github.com/keelstate/keelstate/api/keelstatepb"
 	keel "github.com/keelstate/keelstate/client"
+	"github.com/keelstate/keelstate/internal/cliout"
 )
 
 const upgradeColumns = "clusterVersion targetVersion finalized canFinalize blockers nodes"
@@ -124,5 +125,5 @@ func upgradeRecord(st *keelstatepb.UpgradeStatus) record {
 	finalized := st.GetClusterVersion() >= st.GetTargetVersion()
 	return record{{Name: "clusterVersion", Value: st.GetClusterVersion()}, {Name: "targetVersion", Value: st.GetTargetVersion()},
 		{Name: "finalized", Value: finalized}, {Name: "canFinalize", Value: !finalized && len(st.GetBlockers()) == 0},
-		{Name: "blockers", Value: st.GetBlockers()}, {Name: "nodes", Value: nodes}}
+		{Name: "blockers", Value: cliout.Phrases(st.GetBlockers())}, {Name: "nodes", Value: nodes}}
 }
