@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"runtime"
 	"sync"
 
 	"google.golang.org/grpc"
@@ -24,9 +25,12 @@ type charge struct {
 	conn    *connection
 	bytes   int
 	encoded mem.BufferSlice
+	dropped runtime.Cleanup
 }
 
-func (c *charge) Put(*[]byte) {
+func (c *charge) Put(data *[]byte) {
+	c.dropped.Stop()
+	runtime.KeepAlive(data) // or the cleanup could run as well
 	c.encoded.Free()
 	c.release()
 }
@@ -47,6 +51,9 @@ func (o *outbox) Marshal(m any) (mem.BufferSlice, error) {
 	}
 	c, data := v.(*charge), encoded[0].ReadOnlyData()
 	c.encoded = encoded
+	// gRPC drops a message without freeing it if its call is canceled just as the
+	// message is queued. The garbage collector then releases the charge.
+	c.dropped = runtime.AddCleanup(&data, (*charge).release, c)
 	return mem.BufferSlice{mem.NewBuffer(&data, c)}, nil
 }
 

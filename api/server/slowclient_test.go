@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"runtime"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -47,6 +48,25 @@ func (b *budget) usage() (used, waiters int) {
 		waiters += len(a.waiters)
 	}
 	return b.used, waiters
+}
+
+func (k *kit) answersReleased() bool {
+	runtime.GC()
+	used, _ := k.server.answers.usage()
+	return used == 0
+}
+
+func TestAnswerThatGRPCDropsIsReleased(t *testing.T) {
+	k := newKit(t, &fake{}, Options{})
+	c, m := k.server.newConnection(nil), &keelstatepb.Answer{Value: make([]byte, 1<<20)}
+	c.answers.add(1 << 20)
+	done := k.server.outbox.track(c, m, 1<<20)
+	encoded, err := k.server.outbox.Marshal(m)
+	if done(); err != nil || k.answersReleased() {
+		t.Fatalf("released while it is queued: %v", err)
+	}
+	runtime.KeepAlive(encoded)
+	eventually(t, "it is released", k.answersReleased)
 }
 
 func getKey(key string) *keelstatepb.ReadRequest {
@@ -103,10 +123,10 @@ func TestUnreadAnswersAreBounded(t *testing.T) {
 					})
 				}
 				cancel()
+				eventually(t, "all is released", k.answersReleased)
 				if _, err := k.state.Read(testContext(t), getKey("large")); err != nil {
 					t.Fatalf("another client's large read: %v", err)
 				}
-				eventually(t, "all is released", func() bool { used, _ := k.server.answers.usage(); return used == 0 })
 			})
 		}
 	}
