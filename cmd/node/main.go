@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keelstate/keelstate/cluster"
 	"github.com/keelstate/keelstate/internal/base"
-	"github.com/keelstate/keelstate/internal/buildinfo"
 )
 
 // Exit codes (CN4).
@@ -75,7 +75,8 @@ func run(args, environ []string, stdout, stderr io.Writer) int {
 	var disk diskError
 	if errors.As(err, &disk) {
 		fmt.Fprintf(stderr, "the disk under %s failed; look at the kernel's log and the disk before the node is started again. "+
-			"If its data is gone, give the node an empty data directory and a new id: the others have the data\n", disk.dir)
+			"If its data is gone, put a copy of its IDENTITY file into an empty data directory, run keelctl node rejoin, "+
+			"and start the node (docs/operations.md, Lost disk)\n", disk.dir)
 		return exitFatal
 	}
 	return exitFailed
@@ -96,7 +97,7 @@ A new node waits until keelctl cluster init makes it part of a cluster.`,
 		Example: `  keelstate-node --node-id n1 --data-dir /var/lib/keelstate
   keelstate-node --config /etc/keelstate/node.yaml
   keelstate-node dev`,
-		Version:       buildinfo.Version(),
+		Version:       cluster.Version,
 		Args:          noArgs,
 		SilenceErrors: true,
 		SilenceUsage:  true,
