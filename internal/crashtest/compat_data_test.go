@@ -86,6 +86,7 @@ func TestCompatDataDirectory(t *testing.T) {
 			o.expectContent(f.Content)
 			o.do("shard scrub")
 			o.do("shard compact 1")
+			o.do("cluster upgrade finalize --yes")
 			o.kill(0)
 			o.start(0)
 			o.expectContent(f.Content)
