@@ -9,7 +9,7 @@ import (
 // stages include its tests.
 const fastStage = "fast"
 
-// The fast stage leaves out the tests that start clusters, servers or compilers:
+// The fast stage leaves out the tests that start clusters, databases or compilers:
 // slowTrees with everything below them, and slowPackages alone.
 var (
 	slowTrees = []string{
@@ -17,7 +17,7 @@ var (
 		"internal/ci", "internal/compat", "internal/crashtest", "internal/failpoint", "internal/lint",
 		"internal/metamorphic", "internal/s3server", "internal/sim", "internal/testcluster",
 	}
-	slowPackages = []string{"client", "cluster", "cluster/gossip", "cluster/transport"}
+	slowPackages = []string{"client", "cluster", "cluster/gossip", "cluster/transport", "engine/rocks"}
 )
 
 func runFast(ctx context.Context, r *runner) tally {

@@ -47,7 +47,7 @@ const clustersAtOnce = "4"
 func stages() []stage {
 	return []stage{
 		{"checks", "go vet, gofmt, golangci-lint, layering and dependency rules", 12 * time.Minute, true, runChecks},
-		{fastStage, "the unit tests that start no cluster", 6 * time.Minute, false, runFast},
+		{fastStage, "the unit tests that need no cluster or RocksDB", 6 * time.Minute, false, runFast},
 		{"unit", "all packages; in a plain run those that the stage race does not run anyway", 13 * time.Minute, true, runUnit},
 		{"race", "the concurrent packages under the race detector", 13 * time.Minute, true, runRace},
 		{"meta", "random operations against a model", 6 * time.Minute, true, runMeta},
