@@ -57,6 +57,8 @@ type Death struct {
 	// Code is the exit code, -1 if a signal ended it, which Signal then names.
 	Code   int    `json:"code"`
 	Signal string `json:"signal,omitempty"`
+	// Refused says that the node refused its directory as an old copy or a clone.
+	Refused bool `json:"refused,omitempty"`
 }
 
 // process is one life of a node.
@@ -142,6 +144,7 @@ func (n *Node) Start() error {
 
 func (n *Node) noteDeath(cmd *exec.Cmd) {
 	d := Death{Node: n.ID, Time: time.Now(), Code: cmd.ProcessState.ExitCode()}
+	d.Refused = n.isRefusal(d.Code)
 	if ws, ok := cmd.ProcessState.Sys().(syscall.WaitStatus); ok && ws.Signaled() {
 		d.Signal = ws.Signal().String()
 	}

@@ -261,7 +261,8 @@ func (e *Env) lyingFsync(_ context.Context, rnd *rand.Rand) (*Injection, error) 
 			}
 			proved = true
 		}
-		return release()
+		// The disk went back in time, so the peers may refuse it as an old copy.
+		return errors.Join(release(), e.recoverNode(ctx, victim, in))
 	}
 	return in, nil
 }

@@ -5,7 +5,7 @@
 // command line. It must not know workloads or checkers.
 //
 // The rule of damage. Faults that lose data by design (a lying fsync with a power
-// loss, a flipped bit, an unreadable file) only ever hit the victims of a run: a
+// loss, a flipped bit, an unreadable file, an old copy, a truncated log) only ever hit the victims of a run: a
 // minority that the seed chooses once, so that a majority of disks is honest and
 // whole from the first fault to the last, whatever else happens. A lying fsync
 // needs more: of a write that was acknowledged by the victim and one other node,

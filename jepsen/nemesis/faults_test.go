@@ -194,7 +194,7 @@ func everyFault(t *testing.T, disk host.DiskKind) {
 	env.Clock = clock
 	faults, missing := Catalogue(env)
 	t.Logf("%d faults; missing:\n%s", len(faults), strings.Join(missing, "\n"))
-	if want := map[host.DiskKind]int{host.DiskFault: 58}[disk]; want > 0 && (len(faults) != want || len(missing) != 1) {
+	if want := map[host.DiskKind]int{host.DiskFault: 61}[disk]; want > 0 && (len(faults) != want || len(missing) != 1) {
 		t.Errorf("%d faults, want %d; missing: %q", len(faults), want, missing)
 	}
 	seen := map[string]bool{}
@@ -207,6 +207,9 @@ func everyFault(t *testing.T, disk host.DiskKind) {
 			t.Errorf("two faults are called %s", fault.Name())
 		}
 		seen[fault.Name()] = true
+		if slices.Contains([]Kind{KindOldCopy, KindClone, KindTruncatedLog}, fault.Kind()) {
+			continue // they need real nodes: TestCrashDirectoryMistakes in jepsen/runner
+		}
 		for seed := range uint64(2) {
 			lied := lies(f)
 			in, err := fault.Inject(t.Context(), rand.New(rand.NewPCG(seed, 1)))

@@ -62,6 +62,8 @@ type Injection struct {
 	// Idle is set where nothing met the fault: no call came to the disk that would
 	// have failed, or the order was refused. It does not count as injected.
 	Idle bool
+	// Violation is set by Heal if the product broke a guarantee that the fault checks.
+	Violation string
 }
 
 // add appends to the outcome.
@@ -316,7 +318,7 @@ func (f *fault) Inject(ctx context.Context, rnd *rand.Rand) (*Injection, error) 
 }
 
 func allFaults(e *Env) []*fault {
-	return slices.Concat(processFaults(e), networkFaults(e), diskFaults(e), otherFaults(e), storeFaults(e))
+	return slices.Concat(processFaults(e), networkFaults(e), diskFaults(e), otherFaults(e), storeFaults(e), directoryFaults(e))
 }
 
 // CheckNames says which of some names and kinds no fault has, here or elsewhere,

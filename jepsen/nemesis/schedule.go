@@ -66,6 +66,8 @@ type Record struct {
 	Skipped string `json:"skipped,omitempty"`
 	Error   string `json:"error,omitempty"`
 	Idle    bool   `json:"idle,omitempty"`
+	// Violation is that of the injection.
+	Violation string `json:"violation,omitempty"`
 }
 
 // String is a line of a log.
@@ -272,7 +274,7 @@ func (s *Scheduler) heal(ctx context.Context, f *force) {
 	}
 	s.mu.Lock()
 	r := &s.mu.records[f.record]
-	r.End, r.Idle = time.Now(), f.in.Idle
+	r.End, r.Idle, r.Violation = time.Now(), f.in.Idle, f.in.Violation
 	if f.in.Outcome != "" {
 		r.Description += "; " + f.in.Outcome
 	}

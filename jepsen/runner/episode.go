@@ -248,6 +248,9 @@ func (e *episode) count(records []nemesis.Record) {
 		if rec.Skipped != "" || rec.Idle {
 			e.Skipped++
 		}
+		if rec.Violation != "" {
+			e.Results = append(e.Results, check.Result{Name: rec.Name, Verdict: check.Fail, Text: rec.Violation})
+		}
 	}
 	e.hits.add(records)
 }

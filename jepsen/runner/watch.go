@@ -162,6 +162,10 @@ func judgeDeaths(deaths []host.Death, faults hits) check.Result {
 		case d.Code == exitStorage && any(nemesis.KindFsyncError, nemesis.KindReadError, nemesis.KindFullDisk, nemesis.KindHungDisk,
 			nemesis.KindBitFlip, nemesis.KindLyingFsync):
 			v, why = check.Pass, "as it should when its disk fails"
+		case d.Refused && any(nemesis.KindOldCopy, nemesis.KindLyingFsync):
+			v, why = check.Pass, "as it should when its directory went back in time"
+		case d.Refused:
+			why = "refusing a directory that was current"
 		case d.Code == exitFailed && any(nemesis.KindFsyncError, nemesis.KindReadError, nemesis.KindFullDisk):
 			// If it still refuses when the disk is well, it is not live (RU4).
 			v, why = check.Pass, "as it may when it starts or stops while its disk fails"
@@ -201,7 +205,8 @@ var pardoned = []byte("was not prepared for the rollback")
 // or looks like it.
 func (h hits) mayBeDamaged(node string) bool {
 	return slices.ContainsFunc(h[node], func(k nemesis.Kind) bool {
-		return k == nemesis.KindBitFlip || k == nemesis.KindLyingFsync || k == nemesis.KindReadError
+		return k == nemesis.KindBitFlip || k == nemesis.KindLyingFsync || k == nemesis.KindReadError ||
+			k == nemesis.KindOldCopy || k == nemesis.KindTruncatedLog
 	})
 }
 
