@@ -19,8 +19,6 @@
 //	CK4  Time and memory are nearly linear in the history, but for the search
 //	     of the linearizability checker, which is bounded by Limit and by
 //	     maxPart.
-//	CK5  Each read is judged by the level that it asked for. There is a
-//	     rule for linearizable reads only; a history with others is Unknown
-//	     until they have theirs (a read at a token: not older than the token;
-//	     a stale read: some state of the past, never backwards in a session).
+//	CK5  Each read is judged by the level that it asked for. Only Broadcast has
+//	     a rule for stale reads; a level without a rule makes a history Unknown.
 package check

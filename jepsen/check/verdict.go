@@ -93,7 +93,7 @@ type Checker interface {
 
 // Checkers returns one of each.
 func Checkers() []Checker {
-	return []Checker{Register{}, Counter{}, List{}, Map{}, Bank{}, Session{}}
+	return []Checker{Register{}, Counter{}, List{}, Map{}, Bank{}, Session{}, Broadcast{}}
 }
 
 // For returns the checker of a workload.
@@ -142,6 +142,8 @@ type judge struct {
 	deadline time.Time
 	more     int
 	notes    []string
+	// knowsLevels is set by a checker that judges reads by their level (CK5).
+	knowsLevels bool
 }
 
 // check runs the body of a checker on a history that is fit for it.
@@ -166,7 +168,7 @@ func check(name string, ops []*history.Op, o Options, body func(j *judge)) Resul
 		j.undecided("", nil, "%v", err)
 	} else {
 		body(j)
-		if !levels {
+		if !levels && !j.knowsLevels {
 			j.undecided("", nil, "it has reads of a level without a rule (CK5)")
 		}
 		switch {

@@ -59,6 +59,9 @@ func (s *Series) Add(ops []history.Op, faults []Event) {
 	var done []int64
 	for i := range ops {
 		o := &ops[i]
+		if o.Level == history.Stale {
+			continue // it needs no quorum, and would hide a gap in service
+		}
 		switch o.Outcome {
 		case history.OK:
 			slot := s.slot(o.Return)

@@ -148,7 +148,9 @@ func (e *episode) prepare(ctx context.Context) (err error) {
 		if n%2 == 1 {
 			opts = append(opts, keel.WithDialer(workload.Flaky(e.Seed+uint64(n), 2000)))
 		}
-		c, err := keel.Open(ctx, e.fleet.Endpoints(), opts...)
+		// Local reads go to a client's first endpoint, so each begins with another.
+		all := e.fleet.Endpoints()
+		c, err := keel.Open(ctx, append(all[n%len(all):], all[:n%len(all)]...), opts...)
 		if err != nil {
 			return fmt.Errorf("opening client %d: %w", n, err)
 		}

@@ -123,7 +123,7 @@ func (o *Options) ensureDefaults() {
 }
 
 func allWorkloads() (names []string) {
-	for _, w := range workload.All(workload.Config{}) {
+	for _, w := range workload.Catalogue(workload.Config{}) {
 		names = append(names, w.Name())
 	}
 	return names

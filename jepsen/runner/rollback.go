@@ -160,7 +160,7 @@ func (e *episode) scribble(ctx context.Context) (written int, err error) {
 		return 0, err
 	}
 	for _, op := range rec.History().Ops {
-		if op.Outcome == history.OK && !slices.Contains([]string{"read", "get", "scan"}, op.F) {
+		if op.Outcome == history.OK && !slices.Contains([]string{"read", "get", "scan", "watch"}, op.F) {
 			written++
 		}
 	}

@@ -107,7 +107,7 @@ func TestOptions(t *testing.T) {
 	}
 	o := good()
 	o.ensureDefaults()
-	if len(o.Workloads) != len(workload.All(workload.Config{})) {
+	if len(o.Workloads) != len(workload.Catalogue(workload.Config{})) {
 		t.Errorf("workloads: %v", o.Workloads)
 	}
 }

@@ -73,14 +73,17 @@ type Workload interface {
 	Final(ctx context.Context) error
 }
 
-// All returns one workload of each kind.
+// All returns the workloads that run on any implementation of the stores.
 func All(c Config) []Workload {
 	return []Workload{NewRegister(c), NewCounter(c), NewList(c), NewMap(c), NewBank(c), NewSession(c)}
 }
 
+// Catalogue returns All and the workloads that need clients made by NewClient.
+func Catalogue(c Config) []Workload { return append(All(c), newBroadcast(c)) }
+
 // New returns the workload of a name, false if there is none.
 func New(name string, c Config) (Workload, bool) {
-	for _, w := range All(c) {
+	for _, w := range Catalogue(c) {
 		if w.Name() == name {
 			return w, true
 		}

@@ -74,6 +74,8 @@ type Client struct {
 	Sessions  Sessions
 	// Batches is nil where there are none.
 	Batches Batches
+	// product is set by NewClient.
+	product *keel.Client
 }
 
 // Keyspace is where the workloads' states are.
@@ -102,7 +104,7 @@ func NewClient(ctx context.Context, c *keel.Client) (Client, error) {
 	return Client{
 		Registers: registers{value}, Counters: counters{sum}, Lists: lists{c, list},
 		Maps: maps{entries}, Banks: banks{c, accounts}, Sessions: sessions{c, numbers},
-		Batches: batches{c, value, sum, lists{c, list}, entries},
+		Batches: batches{c, value, sum, lists{c, list}, entries}, product: c,
 	}, nil
 }
 
