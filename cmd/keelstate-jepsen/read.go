@@ -191,6 +191,6 @@ func (a *app) reportCommand() *cobra.Command {
 			return a.printOne("Run", runRecord(args[0], run))
 		},
 	}
-	c.Flags().BoolVar(&ledger, "ledger", false, "print a row for the table of jepsen/LEDGER.md instead")
+	c.Flags().BoolVar(&ledger, "ledger", false, "print the run's totals as one Markdown table row instead")
 	return c
 }
