@@ -1,6 +1,7 @@
 package mem
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -204,10 +205,21 @@ func (s *store) DropFamily(f engine.FamilyID) error {
 	return nil
 }
 
-// Compact implements engine.Store; there is nothing to compact.
+// Compact implements engine.Store; only expired values can be removed.
 func (s *store) Compact() error {
-	_, err := s.root("compacting")
-	return err
+	r, err := s.root("compacting")
+	if err != nil {
+		return err
+	}
+	for id, f := range r.families {
+		if f.horizon == 0 {
+			continue
+		}
+		if err := s.DropExpired(id); err != nil && !errors.Is(err, base.ErrNotFound) {
+			return err
+		}
+	}
+	return nil
 }
 
 // Stats implements engine.Store.

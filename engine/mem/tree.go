@@ -63,6 +63,7 @@ func newItem(key, value []byte) item {
 
 // family is one family of a root. It is immutable; a Write makes a new one.
 type family struct {
+	horizon uint64 // see SetHorizon
 	id      engine.FamilyID
 	options engine.FamilyOptions
 	// birth tells this family from an earlier one with the same id (ME4).

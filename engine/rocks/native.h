@@ -78,6 +78,7 @@ void ks_family_attach(ks_store* s, ks_family* f, void* handle);
 void ks_family_detach(ks_store* s, ks_family* f);
 void ks_family_free(ks_family* f);
 void ks_family_set_use(ks_family* f, uint8_t use);
+void ks_family_set_horizon(ks_family* f, uint64_t horizon);
 void ks_family_set_filter(ks_family* f, uint8_t mode);
 
 // Replaces the content of a write batch with the operations of an engine.Batch.

@@ -163,6 +163,11 @@ class FoldOperator : public rocksdb::MergeOperator {
 
 }  // namespace
 
+uint64_t TimestampOf(const Slice& v) {
+  if (v.size() < kHeaderLen || (static_cast<uint8_t>(v[0]) & 0xf0) != kHeaderVersion) return 0;
+  return Load64(v.data() + kHeaderLen - 8);
+}
+
 Operand CheckOperand(uint8_t kind, const Slice& v) {
   if (v.size() < kHeaderLen) return Operand::kBad;
   if ((static_cast<uint8_t>(v[0]) & 0xf0) != kHeaderVersion) return Operand::kUnknownVersion;

@@ -38,6 +38,7 @@ enum MergeKind : uint8_t {
 struct Switches {
   std::atomic<uint8_t> use{kScanned};
   std::atomic<uint8_t> filter{kFilterNone};
+  std::atomic<uint64_t> horizon{0};  // see engine.Expirer
 };
 
 // PrefixLength is the length of the prefix of a key: the group bytes and the
@@ -59,6 +60,11 @@ std::shared_ptr<rocksdb::TableFactory> NewTables(std::shared_ptr<Switches> switc
                                                  rocksdb::BlockBasedTableOptions o);
 
 std::shared_ptr<rocksdb::MergeOperator> NewMerge(uint8_t kind);
+
+std::shared_ptr<rocksdb::CompactionFilterFactory> NewExpiryFilters(std::shared_ptr<Switches> switches);
+
+// TimestampOf is engine.Timestamp.
+uint64_t TimestampOf(const rocksdb::Slice& v);
 
 enum class Operand { kGood, kBad, kUnknownVersion };
 

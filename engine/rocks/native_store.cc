@@ -254,6 +254,7 @@ ks_family* ks_family_new(ks_driver* d, ks_family_options fo, void* options) {
   rocksdb::Options& o = OptionsOf(options);
   if (fo.group_width != 0) o.prefix_extractor = NewPrefix(fo.group_width);
   o.merge_operator = NewMerge(fo.merge);
+  if (fo.id != 0) o.compaction_filter_factory = NewExpiryFilters(f->switches);
   o.memtable_factory = NewMemtables(f->switches, o.write_buffer_size);
   o.table_factory = NewTables(f->switches, d->cache, *o.table_factory->GetOptions<rocksdb::BlockBasedTableOptions>());
   return f;
@@ -273,6 +274,7 @@ void ks_family_detach(ks_store* s, ks_family* f) {
 
 void ks_family_free(ks_family* f) { delete f; }
 void ks_family_set_use(ks_family* f, uint8_t use) { f->switches->use.store(use); }
+void ks_family_set_horizon(ks_family* f, uint64_t horizon) { f->switches->horizon.store(horizon); }
 void ks_family_set_filter(ks_family* f, uint8_t mode) { f->switches->filter.store(mode); }
 
 ks_status ks_unpack_batch(ks_store* s, const char* packed, size_t len, rocksdb_writebatch_t* batch) {

@@ -32,6 +32,7 @@ func (l Layout) Apply(tx *engine.Txn, d *Declaration, m *Mutation, st Stamp) err
 	if err := l.ValidateMutation(d, m); err != nil {
 		return err
 	}
+	st.timestamp = d.Expiry.Timestamp(&d.TTL, st.ClockMs, m.Timestamp)
 	mark := tx.Mark()
 	if err := l.apply(tx, d, m, st); err != nil {
 		tx.Rollback(mark)
@@ -67,10 +68,9 @@ func (l Layout) apply(tx *engine.Txn, d *Declaration, m *Mutation, st Stamp) err
 	return nil
 }
 
-// header builds the header of a value that is written now. No state has a TTL
-// yet, so the timestamp says "written without TTL" and st.ClockMs is not used.
+// header builds the header of a value that is written now.
 func header(d *Declaration, st Stamp, flags byte) engine.Header {
-	return engine.Header{Flags: flags, Codec: d.CodecVersion, Sequence: st.Sequence}
+	return engine.Header{Flags: flags, Codec: d.CodecVersion, Sequence: st.Sequence, TimestampMs: st.timestamp}
 }
 
 func appendValue(dst []byte, d *Declaration, st Stamp, flags byte, payload []byte) []byte {
@@ -142,7 +142,9 @@ func applyAdd(tx *engine.Txn, d *Declaration, cell []byte, elements [][]byte, st
 	if err != nil {
 		return refuse(err, "function", "")
 	}
-	if f.mode != foldRead {
+	// With a TTL the old accumulator is read: a merge operand cannot tell whether it
+	// has expired, or whether compaction has removed it on this replica.
+	if f.mode != foldRead && !d.TTL.Used() {
 		operand, err := f.fold(nil, elements)
 		if err != nil {
 			return err
@@ -154,14 +156,14 @@ func applyAdd(tx *engine.Txn, d *Declaration, cell []byte, elements [][]byte, st
 		}
 		return nil
 	}
-	_, acc, err := getAccumulator(tx, d, cell)
+	from, acc, err := getAccumulator(d.Live(tx, st.ClockMs), d, cell)
 	if err != nil {
 		return err
 	}
 	if acc, err = f.fold(acc, elements); err != nil {
 		return err
 	}
-	return putAccumulator(tx, d, cell, header(d, st, 0), acc)
+	return putAccumulator(tx, d, cell, foldedHeader(header(d, st, 0), from), acc)
 }
 
 // getAccumulator returns the accumulator under cell, nil if absent.
@@ -198,7 +200,7 @@ func (l Layout) mergeAccumulators(tx *engine.Txn, d *Declaration, target []byte,
 	h := header(d, st, 0)
 	for i, s := range m.Sources {
 		cell := l.cell(m.Group, m.Key, s)
-		from, acc, err := getAccumulator(tx, d, cell)
+		from, acc, err := getAccumulator(d.Live(tx, st.ClockMs), d, cell)
 		if err != nil {
 			return err
 		}
@@ -208,20 +210,20 @@ func (l Layout) mergeAccumulators(tx *engine.Txn, d *Declaration, target []byte,
 		if folded, err = f.Combine(folded, acc); err != nil {
 			return at("sources", i, err)
 		}
-		h.TimestampMs = max(h.TimestampMs, from.TimestampMs)
+		h = foldedHeader(h, from)
 		tx.Delete(d.ID, cell)
 	}
 	if folded == nil {
 		return nil
 	}
-	from, acc, err := getAccumulator(tx, d, target)
+	from, acc, err := getAccumulator(d.Live(tx, st.ClockMs), d, target)
 	if err != nil {
 		return err
 	}
 	if folded, err = f.Combine(folded, acc); err != nil {
 		return err
 	}
-	h.TimestampMs = max(h.TimestampMs, from.TimestampMs)
+	h = foldedHeader(h, from)
 	return putAccumulator(tx, d, target, h, folded)
 }
 
@@ -233,7 +235,7 @@ func (l Layout) mergeLists(tx *engine.Txn, d *Declaration, target []byte, m *Mut
 	for i, s := range m.Sources {
 		source := l.cell(m.Group, m.Key, s)
 		copied := false
-		it := tx.Scan(d.ID, source, prefixEnd(source), engine.ScanOptions{})
+		it := d.Live(tx, st.ClockMs).Scan(d.ID, source, prefixEnd(source), engine.ScanOptions{})
 		for it.Next() {
 			h, payload, err := engine.ParseHeader(it.Value())
 			if err != nil {

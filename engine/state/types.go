@@ -2,6 +2,7 @@ package state
 
 import (
 	"github.com/keelstate/keelstate/engine"
+	"github.com/keelstate/keelstate/internal/ttl"
 	"github.com/keelstate/keelstate/keygroup"
 )
 
@@ -33,6 +34,10 @@ type Declaration struct {
 	Function string
 	// CodecVersion is the version of the value codec; 1 for now.
 	CodecVersion uint16
+	// TTL may change while the state exists.
+	TTL TTL
+	// Expiry is kept by each shard for itself, and is zero elsewhere.
+	Expiry ttl.Progress
 }
 
 // Op is what a mutation does. The numbers are part of the command format.
@@ -50,6 +55,9 @@ const (
 	// OpMergeNamespaces merges Sources into Namespace (List, Reducing,
 	// Aggregating; for Value and Map it is refused as the wrong kind).
 	OpMergeNamespaces Op = 8
+	// OpWatermark raises the shard's watermark of the state's keyspace to Timestamp,
+	// after the other mutations of its request. It has no key.
+	OpWatermark Op = 9
 )
 
 // Namespace is a namespace of a key. The zero value is the void namespace,
@@ -81,6 +89,9 @@ type Mutation struct {
 	Elements  [][]byte    // OpListAdd, OpListUpdate, OpAdd
 	Entries   []Entry     // OpMapPut, OpMapRemove
 	Sources   []Namespace // OpMergeNamespaces
+	// Timestamp is the event time plus 1 for a TTL in event time, and a lower bound
+	// from the leader for a TTL in processing time; 0 if there is none.
+	Timestamp uint64
 }
 
 // PreKind is the kind of a precondition.
@@ -117,6 +128,8 @@ type Precondition struct {
 type Stamp struct {
 	Sequence uint64
 	ClockMs  uint64
+
+	timestamp uint64 // of the values that are written; set by Apply
 }
 
 // QueryKind is what a read asks for.

@@ -59,6 +59,9 @@ func ValidateDeclaration(d *Declaration) error {
 	if err := validateName("name", d.Name); err != nil {
 		return err
 	}
+	if err := d.TTL.Validate(); err != nil {
+		return err
+	}
 	if !d.Kind.valid() {
 		return base.Invalid("kind", "use value, list, map, reducing or aggregating")
 	}
@@ -210,6 +213,9 @@ func (o Op) fits(k Kind) bool {
 // OpClear. A nil element is a null element and is refused; an empty one that is
 // not nil is a value.
 func (l Layout) ValidateMutation(d *Declaration, m *Mutation) error {
+	if m.Op == OpWatermark {
+		return validateWatermark(d, m)
+	}
 	if m.Op < OpValuePut || m.Op > OpMergeNamespaces {
 		return base.Invalid("op", "unknown operation")
 	}
