@@ -89,7 +89,9 @@ func (m *Machine) applyCommand(index uint64, c *Command, out *Outcome) error {
 		return m.applyWrite(c, out)
 	case CommandTermStart, CommandTick:
 		m.advanceClock(c.StampMs)
-	case CommandDeclare:
+	case CommandExpiry:
+		return m.applyExpiry(c, out)
+	case CommandDeclare, CommandDeclareTTL:
 		if m.core.rollback.fence != 0 { // the declarations would go with the store
 			out.Err = m.core.fenced()
 			return nil
@@ -167,7 +169,8 @@ func (m *Machine) applyDeclare(ds []state.Declaration, out *Outcome) error {
 			return nil
 		}
 		twice := slices.ContainsFunc(fresh, func(f *declared) bool { return f.ID == d.ID })
-		if m.decls[d.ID] == nil && !twice {
+		if old := m.decls[d.ID]; (old == nil || old.TTL.Version < d.TTL.Version) && !twice {
+			d.Expiry = m.startingProgress(d)
 			d.options = m.layout.FamilyOptions(&d.Declaration)
 			fresh = append(fresh, d)
 		}
@@ -199,7 +202,7 @@ func (m *Machine) checkDeclare(d *declared) error {
 	if _, ok := m.dropped[d.ID]; ok {
 		return fmt.Errorf("the id was dropped: %w", base.ErrConflict)
 	}
-	if old := m.decls[d.ID]; old != nil && old.Declaration != d.Declaration {
+	if old := m.decls[d.ID]; old != nil && !old.SameState(&d.Declaration) {
 		return fmt.Errorf("the id is declared differently: %w", base.ErrConflict)
 	}
 	return nil
@@ -375,7 +378,8 @@ func (m *Machine) execute(r *Request, ms []Mutation) (decided, error) {
 	}
 	for i := range r.Preconditions {
 		p := &r.Preconditions[i]
-		if err := m.layout.Check(m.tx, &m.decls[p.State].Declaration, p); err != nil {
+		d := &m.decls[p.State].Declaration
+		if err := m.layout.Check(d.Live(m.tx, m.core.clockMs), d, p); err != nil {
 			if !isContent(err) {
 				return decided{}, fmt.Errorf("checking precondition %d: %w", i, err)
 			}
@@ -400,6 +404,9 @@ func (m *Machine) execute(r *Request, ms []Mutation) (decided, error) {
 	for i := range ms {
 		m.core.sequence++
 		m.hashes.apply(ms[i].Group, m.core.sequence, ms[i].raw)
+		if ms[i].Op == state.OpWatermark {
+			m.advanceWatermark(m.decls[ms[i].State].Keyspace, ms[i].Timestamp)
+		}
 	}
 	d.sequence = m.core.sequence
 	m.counts.mutations += uint64(len(ms))

@@ -69,7 +69,7 @@ func Assemble(ctx context.Context, target engine.Store, others []engine.Store, s
 		}
 		a.sources = append(a.sources, source{store: store, loaded: l})
 	}
-	for _, step := range []func() error{a.check, a.unite, a.hashSources, a.clearMeta, a.takeIn, a.seal, a.compare} {
+	for _, step := range []func() error{a.check, a.unite, a.purgeSources, a.hashSources, a.clearMeta, a.takeIn, a.seal, a.compare} {
 		if err := step(); err != nil {
 			return fmt.Errorf("assembling %s of %d shards: %w", s.Group, len(a.sources), err)
 		}
@@ -142,9 +142,13 @@ func (a *assembly) unite() error {
 				a.unknown[id] = true
 				continue
 			}
-			if old := all[id]; old != nil && *old != *d {
+			old := all[id]
+			if old != nil && !old.SameState(d) {
 				return &base.Error{Cause: base.ErrConflict, Field: "declarations", Ordinal: -1,
 					Hint: fmt.Sprintf("state %d is %s/%s in one source and %s/%s in another", id, old.Keyspace, old.Name, d.Keyspace, d.Name)}
+			}
+			if old != nil {
+				d = unitedTTL(old, d)
 			}
 			all[id] = d
 		}
@@ -321,7 +325,7 @@ func (a *assembly) seal() error {
 	c.generation++
 	own := &a.sources[0]
 	for _, d := range a.decls {
-		if own.decls[d.ID] == nil {
+		if own.decls[d.ID] == nil || d.TTL.Used() {
 			a.batch.Put(engine.MetaFamily, declarationKey(d.ID), encodeDeclaration(d))
 		}
 	}

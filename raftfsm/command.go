@@ -1,6 +1,8 @@
 package raftfsm
 
 import (
+	"iter"
+
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/engine/state"
 	"github.com/keelstate/keelstate/internal/base"
@@ -38,10 +40,14 @@ const (
 	CommandRollback CommandKind = 11
 	// CommandReopen ends the fence.
 	CommandReopen CommandKind = 12
+	// CommandDeclareTTL is CommandDeclare with TTL settings, which replace older ones.
+	CommandDeclareTTL CommandKind = 13
+	// CommandExpiry refreshes or cleans up values of a state with a TTL.
+	CommandExpiry CommandKind = 14
 )
 
 func (k CommandKind) String() string {
-	names := [...]string{"", "init", "write", "term-start", "tick", "declare", "drop", "forget", "hash-mark", "barrier", "fence", "rollback", "reopen"}
+	names := [...]string{"", "init", "write", "term-start", "tick", "declare", "drop", "forget", "hash-mark", "barrier", "fence", "rollback", "reopen", "declare-ttl", "expiry"}
 	if k == 0 || int(k) >= len(names) {
 		return "unknown"
 	}
@@ -95,7 +101,7 @@ func (b *Barrier) Missed() bool { return b.Attempt == 0 }
 // strings alias the decoded buffer.
 type Command struct {
 	Kind CommandKind
-	// StampMs is the leader's clock in ms (Write, TermStart, Tick).
+	// StampMs is the leader's clock in ms (Write, TermStart, Tick, Expiry).
 	StampMs uint64
 	// SystemRevision is the leader's revision of the system state (Write), or
 	// the revision at which the sessions had ended (Forget).
@@ -111,6 +117,7 @@ type Command struct {
 	Fence    Fence
 	Rollback Rollback
 	Reopen   Reopen
+	Expiry   Expiry
 
 	// Backing memory of the slices inside Requests, kept over calls of Decode.
 	mutations     []Mutation
@@ -156,6 +163,22 @@ type Request struct {
 
 // indivisible says that the request must be decided as a whole.
 func (r *Request) indivisible() bool { return r.Atomic || len(r.Preconditions) > 0 }
+
+// States yields the state of each precondition and mutation.
+func (r *Request) States() iter.Seq[engine.FamilyID] {
+	return func(yield func(engine.FamilyID) bool) {
+		for i := range r.Preconditions {
+			if !yield(r.Preconditions[i].State) {
+				return
+			}
+		}
+		for i := range r.Mutations {
+			if !yield(r.Mutations[i].State) {
+				return
+			}
+		}
+	}
+}
 
 // OrdinalRange is the ordinals [Lo, Hi).
 type OrdinalRange struct{ Lo, Hi uint32 }

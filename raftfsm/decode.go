@@ -64,6 +64,10 @@ func (c *Command) body(r *reader) {
 		for n := r.count("declarations", MaxCommandItems); n > 0 && r.err == nil; n-- {
 			c.Declarations = append(c.Declarations, readDeclaration(r))
 		}
+	case CommandDeclareTTL:
+		c.readDeclareTTL(r)
+	case CommandExpiry:
+		c.readExpiry(r)
 	case CommandDrop:
 		for n := r.count("drops", MaxCommandItems); n > 0 && r.err == nil; n-- {
 			c.Drops = append(c.Drops, engine.FamilyID(r.u32("state id")))
@@ -280,10 +284,13 @@ func (c *Command) items() int {
 func (c *Command) readMutation(r *reader, m *Mutation) {
 	begin := r.b
 	m.Op = state.Op(r.u8("op"))
-	t := readTarget(r, hasNamespace)
+	t := readTarget(r, hasNamespace|hasTimestamp)
+	if t.flags&hasTimestamp != 0 {
+		m.Timestamp = readNumber(r, "timestamp")
+	}
 	m.State, m.Group, m.Key, m.Namespace = t.state, t.group, t.key, t.ns
 	switch m.Op {
-	case state.OpClear:
+	case state.OpClear, state.OpWatermark:
 	case state.OpValuePut:
 		m.Value = r.bytes("value")
 	case state.OpListAdd, state.OpListUpdate, state.OpAdd:

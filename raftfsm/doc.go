@@ -35,4 +35,6 @@
 //	     and of the checkpoint's files; a crash at any point of it leads to the
 //	     same state.
 //	RF12 Replay ends with the shard that the log had there, or with an error.
+//	RF13 The store discards only values that are hidden at the last flushed entry
+//	     and in every open view, so no result depends on compaction.
 package raftfsm

@@ -51,10 +51,14 @@ func AppendTick(dst []byte, stampMs uint64) []byte {
 
 // AppendDeclare appends an encoded Declare command.
 func AppendDeclare(dst []byte, decls []state.Declaration) []byte {
-	dst = appendEnvelope(dst, CommandDeclare)
+	kind := declareKind(decls)
+	dst = appendEnvelope(dst, kind)
 	dst = binary.AppendUvarint(dst, uint64(len(decls)))
 	for i := range decls {
 		dst = appendDeclaration(dst, &decls[i])
+		if kind == CommandDeclareTTL {
+			dst = appendBytes(dst, decls[i].TTL.Encode())
+		}
 	}
 	return dst
 }
@@ -226,9 +230,16 @@ func appendPrecondition(dst []byte, p *state.Precondition) ([]byte, error) {
 // appendMutation encodes a mutation without its ordinal. A nil element is null.
 func appendMutation(dst []byte, m *state.Mutation) ([]byte, error) {
 	dst = append(dst, byte(m.Op))
-	dst = appendTarget(dst, 0, m.State, uint64(m.Group), m.Key, m.Namespace)
+	var flags byte
+	if m.Timestamp != 0 {
+		flags = hasTimestamp
+	}
+	dst = appendTarget(dst, flags, m.State, uint64(m.Group), m.Key, m.Namespace)
+	if m.Timestamp != 0 {
+		dst = binary.AppendUvarint(dst, m.Timestamp)
+	}
 	switch m.Op {
-	case state.OpClear:
+	case state.OpClear, state.OpWatermark:
 	case state.OpValuePut:
 		dst = appendBytes(dst, m.Value)
 	case state.OpListAdd, state.OpListUpdate, state.OpAdd:

@@ -61,6 +61,8 @@ func samples(t failer) []sample {
 		full.Mutations = append(full.Mutations, raftfsm.Mutation{Ordinal: uint32(i * i), Mutation: m})
 	}
 	plain := request(put("x", "y"))
+	timed, expiring := put("x", "y"), testDeclarations()[:2]
+	timed.Timestamp, expiring[1].TTL = 1<<41, state.TTL{Version: 2, Ms: 10_000, EventTime: true, IdleMs: 500}
 	return []sample{
 		{"init", raftfsm.AppendInit(nil, raftfsm.Init{Group: 3, Range: keygroup.Range{Lo: 16, Hi: 300}, M: 1024, Epoch: 5, Birth: ^base.Birth(0), Incarnation: 2, Sequence: 77, ClockMs: 1 << 41})},
 		{"write", encodeWrite(t, 123456789, 42, full, plain)},
@@ -76,6 +78,9 @@ func samples(t failer) []sample {
 		{"fence", raftfsm.AppendFence(nil, raftfsm.Fence{Operation: 300, Checkpoint: 7})},
 		{"rollback", raftfsm.AppendRollback(nil, raftfsm.Rollback{Operation: 300, Checkpoint: 7, Incarnation: 2, Epoch: 1 << 20})},
 		{"reopen", raftfsm.AppendReopen(nil, raftfsm.Reopen{Operation: 300, Revision: 1 << 33})},
+		{"write-timed", encodeWrite(t, 1, 2, request(timed, state.Mutation{State: listID, Op: state.OpWatermark, Timestamp: 300}))},
+		{"declare-ttl", raftfsm.AppendDeclare(nil, expiring)},
+		{"expiry", raftfsm.AppendExpiry(nil, 1<<41, raftfsm.Expiry{Action: raftfsm.ExpiryRefresh, State: 300, Timestamp: 7, Keys: [][]byte{{1, 2}, {3}}})},
 	}
 }
 
@@ -98,7 +103,9 @@ func encodeCommand(c *raftfsm.Command) ([]byte, error) {
 		return raftfsm.AppendTermStart(nil, c.StampMs), nil
 	case raftfsm.CommandTick:
 		return raftfsm.AppendTick(nil, c.StampMs), nil
-	case raftfsm.CommandDeclare:
+	case raftfsm.CommandExpiry:
+		return raftfsm.AppendExpiry(nil, c.StampMs, c.Expiry), nil
+	case raftfsm.CommandDeclare, raftfsm.CommandDeclareTTL:
 		return raftfsm.AppendDeclare(nil, c.Declarations), nil
 	case raftfsm.CommandDrop:
 		return raftfsm.AppendDrop(nil, c.Drops), nil
@@ -161,6 +168,8 @@ func describe(c *raftfsm.Command) string {
 		fmt.Fprintf(&b, "rollback %+v\n", c.Rollback)
 	case raftfsm.CommandReopen:
 		fmt.Fprintf(&b, "reopen %+v\n", c.Reopen)
+	case raftfsm.CommandExpiry:
+		fmt.Fprintf(&b, "expiry %+v\n", c.Expiry)
 	}
 	for _, d := range c.Declarations {
 		fmt.Fprintf(&b, "declaration %+v\n", d)
@@ -176,7 +185,8 @@ func describe(c *raftfsm.Command) string {
 			fmt.Fprintf(&b, "  %d %+v\n", m.Ordinal, m.Mutation)
 		}
 	}
-	return b.String()
+	var none state.Declaration // optional fields are shown only when they are set
+	return strings.NewReplacer(fmt.Sprintf(" TTL:%+v", none.TTL), "", fmt.Sprintf(" Expiry:%+v", none.Expiry), "", " Timestamp:0", "").Replace(b.String())
 }
 
 func TestEveryCommandHasOneEncoding(t *testing.T) {

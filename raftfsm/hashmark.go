@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"context"
 	"fmt"
+	"sync"
 
 	"github.com/keelstate/keelstate/engine/state"
 	"github.com/keelstate/keelstate/internal/base"
@@ -16,6 +17,10 @@ type hashMark struct {
 	view   *ReadView
 	hashes []OpHash
 	refs   int
+
+	mu sync.Mutex
+	// report replaces the view in a shard with a TTL, where a view holds back cleanup.
+	report *HashReport
 }
 
 // HashReport is what a replica holds at a hash mark. Reports of the same mark
@@ -142,6 +147,11 @@ func (m *Machine) HashAt(ctx context.Context, id uint64) (*HashReport, error) {
 		return nil, fmt.Errorf("hashing at mark %d: no view of it is kept: %w", id, base.ErrNotFound)
 	}
 	defer m.releaseMark(mark)
+	mark.mu.Lock()
+	defer mark.mu.Unlock()
+	if mark.report != nil {
+		return mark.report, nil
+	}
 	v := mark.view
 	r := &HashReport{
 		Mark: id, Index: v.AppliedIndex, Epoch: v.Epoch, Incarnation: v.Incarnation,
@@ -151,7 +161,18 @@ func (m *Machine) HashAt(ctx context.Context, id uint64) (*HashReport, error) {
 	if r.Content, err = v.HashAll(ctx); err != nil {
 		return nil, fmt.Errorf("hashing at mark %d: %w", id, err)
 	}
+	if len(v.Expiring()) > 0 {
+		mark.report = r
+		v.Close()
+	}
 	return r, nil
+}
+
+// HasMarks says whether any hash mark is kept.
+func (m *Machine) HasMarks() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return len(m.mu.marks) > 0
 }
 
 // findMark returns the newest mark of the id with a reference, nil if none.

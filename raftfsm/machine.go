@@ -94,6 +94,7 @@ type Machine struct {
 	failure atomic.Pointer[error]
 	stats   totals
 	waits   waitList
+	reclaim reclaimer
 
 	mu struct {
 		sync.Mutex
@@ -146,7 +147,7 @@ func (m *Machine) adopt(store engine.Store, released func(engine.Store)) error {
 	m.advanced = false
 	m.durable.Store(durable)
 	m.mu.Lock()
-	m.mu.ref = &storeRef{store: store, refs: 1, released: released}
+	m.mu.ref = &storeRef{store: store, refs: 1, released: released, views: &viewGeneration{}}
 	ref := m.mu.ref
 	m.mu.Unlock()
 	m.publish(ref)

@@ -176,15 +176,23 @@ func parseConfiguration(v []byte) (index uint64, raw []byte, err error) {
 }
 
 func encodeDeclaration(d *state.Declaration) []byte {
-	return sealMeta(appendDeclaration(appendMetaHead(nil), d), 0)
+	b := appendDeclaration(appendMetaHead(nil), d)
+	if d.TTL.Used() {
+		b[1] = declarationVersion2
+		b = appendStoredTTL(b, d)
+	}
+	return sealMeta(b, 0)
 }
 
 func parseDeclaration(v []byte) (*state.Declaration, error) {
-	r, err := openMeta(v)
+	r, err := openVersion(v, declarationVersion2)
 	if err != nil {
 		return nil, err
 	}
 	d := readDeclaration(&r)
+	if v[1] == declarationVersion2 {
+		readStoredTTL(&r, &d)
+	}
 	return &d, r.end("declaration")
 }
 

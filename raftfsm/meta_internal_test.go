@@ -37,6 +37,9 @@ func metaSamples() []metaSample {
 		ID: 300, Keyspace: "flights", Name: "by dest", Kind: state.KindMap, KeyType: keygroup.String,
 		UserKeyType: keygroup.Int64, ValueType: keygroup.Float64, CodecVersion: 1,
 	}
+	expiring := *d
+	expiring.TTL = state.TTL{Version: 2, Ms: 10_000, EventTime: true}
+	expiring.Expiry.Floor, expiring.Expiry.Watermark, expiring.Expiry.WatermarkAt = 300, 20_000, 1<<41
 	s := &session{id: 0x0102030405060708, rng: c.rng, last: 40, floor: 30}
 	s.last = 29
 	s.remember(31, nil, decided{ordinals: []OrdinalRange{{0, 2}, {5, 6}}, first: 10, sequence: 12, barrier: 1})
@@ -66,6 +69,8 @@ func metaSamples() []metaSample {
 			func(p any) []byte { return encodeDropped(p.(dropped)) }},
 		{"core-rolled-back", coreKey, rolled.appendTo(nil), func(v []byte) (any, error) { return parseCore(v) },
 			func(p any) []byte { c := p.(core); return c.appendTo(nil) }},
+		{"declaration-ttl", declarationKey(300), encodeDeclaration(&expiring), func(v []byte) (any, error) { return parseDeclaration(v) },
+			func(p any) []byte { return encodeDeclaration(p.(*state.Declaration)) }},
 	}
 }
 

@@ -75,6 +75,8 @@ type storeRef struct {
 	store    engine.Store
 	refs     int // under Machine.mu
 	released func(engine.Store)
+	views    *viewGeneration // that new views join; under Machine.mu
+	pending  *pendingHorizons
 }
 
 func (m *Machine) acquire() (*storeRef, error) {
@@ -183,6 +185,8 @@ type ReadView struct {
 	layout  state.Layout
 	close   sync.Once
 	ref     *storeRef
+	among   *viewGeneration
+	met     func(engine.FamilyID, []byte, uint64)
 }
 
 // notServing is what a reader gets from a machine that stopped for the reason
@@ -246,12 +250,17 @@ func (m *Machine) viewOf(h *Header) (*ReadView, error) {
 	if err != nil {
 		return nil, err
 	}
+	m.mu.Lock()
+	among := ref.views
+	among.open.Add(1)
+	m.mu.Unlock()
 	view, err := ref.store.NewView()
 	if err != nil {
+		among.open.Add(-1)
 		m.release(ref)
 		return nil, fmt.Errorf("opening read view: %w", err)
 	}
-	return &ReadView{Header: h, machine: m, view: view, layout: state.Layout{M: h.M}, ref: ref}, nil
+	return &ReadView{Header: h, machine: m, view: view, layout: state.Layout{M: h.M}, ref: ref, among: among}, nil
 }
 
 // viewDuringWrite takes the header from the view itself, because a batch that is
@@ -303,6 +312,7 @@ func (v *ReadView) reload() error {
 func (v *ReadView) Close() {
 	v.close.Do(func() {
 		v.view.Close()
+		v.among.open.Add(-1)
 		v.machine.release(v.ref)
 	})
 }
@@ -332,7 +342,7 @@ func (v *ReadView) Read(q *state.Query) (state.Answer, error) {
 	if err != nil {
 		return state.Answer{}, err
 	}
-	return v.layout.Read(v.view, d, q)
+	return v.layout.Read(v.visible(d), d, q)
 }
 
 // ReadMany answers each query or says why not.
@@ -340,15 +350,20 @@ func (v *ReadView) ReadMany(qs []*state.Query) ([]state.Answer, []error) {
 	answers, errs := make([]state.Answer, len(qs)), make([]error, len(qs))
 	reads := make([]state.ReadRequest, 0, len(qs))
 	at := make([]int, 0, len(qs))
+	var from engine.Reader = v.view
+	expiring := false
 	for i, q := range qs {
 		d, err := v.resolve(q)
 		if err != nil {
 			errs[i] = err
 			continue
 		}
+		if d.TTL.Used() && !expiring {
+			from, expiring = v.visible(d), true // it serves the other states too
+		}
 		reads, at = append(reads, state.ReadRequest{D: d, Q: q}), append(at, i)
 	}
-	got, failures := v.layout.ReadMany(v.view, reads)
+	got, failures := v.layout.ReadMany(from, reads)
 	for j, i := range at {
 		answers[i], errs[i] = got[j], failures[j]
 	}
@@ -361,7 +376,7 @@ func (v *ReadView) Scan(q *state.ScanQuery) ([]state.ScanItem, []byte, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	return v.layout.Scan(v.view, d, q)
+	return v.layout.Scan(v.visible(d), d, q)
 }
 
 // Count estimates the number of keys of a state in a range of key groups.
@@ -370,7 +385,7 @@ func (v *ReadView) Count(id engine.FamilyID, r keygroup.Range) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	return v.layout.Count(v.view, d, r)
+	return v.layout.Count(v.visible(d), d, r)
 }
 
 func (v *ReadView) scannable(id engine.FamilyID, r keygroup.Range) (*state.Declaration, error) {
@@ -390,12 +405,12 @@ func (v *ReadView) Hash(g keygroup.Group) (state.Hash128, error) {
 	if !v.Range.Contains(g) {
 		return state.Hash128{}, &base.Error{Cause: base.ErrWrongRange, Epoch: v.Epoch, Ordinal: -1}
 	}
-	return v.layout.HashGroup(v.view, v.Declarations(), g)
+	return v.layout.HashGroup(v.live(), v.Declarations(), g)
 }
 
 // HashAll returns the content hashes of all key groups of the view, in order.
 func (v *ReadView) HashAll(ctx context.Context) ([]state.Hash128, error) {
-	return v.layout.HashGroups(ctx, v.view, v.Declarations(), v.Range)
+	return v.layout.HashGroups(ctx, v.live(), v.Declarations(), v.Range)
 }
 
 // WaitApplied waits until the entry of the given index is applied, the context
