@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/ttl"
 	"github.com/keelstate/keelstate/keygroup"
 	"github.com/keelstate/keelstate/objectstore"
 )
@@ -88,6 +89,9 @@ type State struct {
 	CodecVersion                    uint32
 	// DroppedMs is the time of its drop, 0 if it was not dropped.
 	DroppedMs uint64
+	TTL       ttl.Config
+	// Schema describes the values of a state with an evolving codec.
+	Schema string
 }
 
 // Shard is the cut through one shard, and where its manifest lies.
@@ -191,6 +195,9 @@ func (c *Checkpoint) validateStates() error {
 		s := &c.States[i]
 		if s.ID == 0 || i > 0 && c.States[i-1].ID >= s.ID {
 			return base.Invalid("states", fmt.Sprintf("id %d is none, out of order or twice", s.ID))
+		}
+		if err := s.TTL.Validate(); err != nil {
+			return err
 		}
 		for _, t := range s.texts() {
 			if len(*t) > MaxTextBytes {

@@ -82,7 +82,13 @@ func edgeCheckpoint() *snapshot.Checkpoint {
 
 func goldenCheckpoints() map[string]*snapshot.Checkpoint {
 	return map[string]*snapshot.Checkpoint{"checkpoint-full": fullCheckpoint(), "checkpoint-small": smallCheckpoint(), "checkpoint-edge": edgeCheckpoint(),
-		"../v2/checkpoint-savepoint": savepoint()}
+		"../v2/checkpoint-savepoint": savepoint(), "../v3/checkpoint-ttl": withTTL(fullCheckpoint()), "../v3/savepoint-ttl": withTTL(savepoint())}
+}
+
+func withTTL(c *snapshot.Checkpoint) *snapshot.Checkpoint {
+	s := &c.States[0]
+	s.TTL.Version, s.TTL.Ms, s.TTL.EventTime, s.Schema = 2, 10_000, true, "a schema"
+	return c
 }
 
 func mustEncodeCheckpoint(t rapid.TB, c *snapshot.Checkpoint) []byte {
@@ -165,7 +171,7 @@ func TestCheckpointWithAFlippedBitIsRefused(t *testing.T) {
 		for bit := range 8 * len(b) {
 			b[bit/8] ^= 1 << (bit % 8)
 			want := base.ErrCorrupt
-			if bit/8 == 4 {
+			if bit/8 == 4 && (b[4] == 0 || b[4] > 3) { // a known version has its checksum checked
 				want = base.ErrFormatVersion
 			}
 			if _, err := snapshot.DecodeCheckpoint(b); !errors.Is(err, want) {
@@ -203,7 +209,7 @@ func TestSealedNonsenseOfACheckpointIsRefused(t *testing.T) {
 func TestUnknownCheckpointVersionIsNotDamage(t *testing.T) {
 	b := mustEncodeCheckpoint(t, fullCheckpoint())
 	for v := range 256 {
-		if v == 1 || v == 2 {
+		if v >= 1 && v <= 3 {
 			continue
 		}
 		c := bytes.Clone(b)

@@ -5,8 +5,10 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/ttl"
 	"github.com/keelstate/keelstate/keygroup"
 )
 
@@ -18,6 +20,9 @@ const (
 	// only version 1 would look for the objects in another place.
 	savepointVersion = 2
 	flagSavepoint    = 1
+	// stateModelVersion is that of checkpoints and savepoints in which a state has a
+	// TTL or a schema.
+	stateModelVersion = 3
 )
 
 // Encode returns the bytes of `_metadata`. It sorts the lists.
@@ -43,6 +48,9 @@ func (c *Checkpoint) Encode() ([]byte, error) {
 		for _, t := range s.texts() {
 			b = appendText(b, *t)
 		}
+		if version == stateModelVersion {
+			b = appendBytes(appendBytes(b, s.TTL.Encode()), []byte(s.Schema))
+		}
 	}
 	b = binary.LittleEndian.AppendUint32(b, uint32(len(c.Shards)))
 	for i := range c.Shards {
@@ -64,10 +72,14 @@ func (c *Checkpoint) Encode() ([]byte, error) {
 
 // version is that of the format in which it is written, and the flags.
 func (c *Checkpoint) version() (version byte, flags uint32) {
+	version = checkpointVersion
 	if c.Savepoint {
-		return savepointVersion, flagSavepoint
+		version, flags = savepointVersion, flagSavepoint
 	}
-	return checkpointVersion, 0
+	if slices.ContainsFunc(c.States, func(s State) bool { return s.TTL.Used() || s.Schema != "" }) {
+		version = stateModelVersion
+	}
+	return version, flags
 }
 
 func (s *Shard) append(b []byte) []byte {
@@ -100,17 +112,16 @@ const (
 // DecodeCheckpoint parses and checks `_metadata`. Damage is base.ErrCorrupt, a
 // version of a newer build base.ErrFormatVersion.
 func DecodeCheckpoint(raw []byte) (*Checkpoint, error) {
-	version, body, err := unseal("checkpoint", raw, checkpointMagic, savepointVersion)
+	version, body, err := unseal("checkpoint", raw, checkpointMagic, stateModelVersion)
 	if err != nil {
 		return nil, err
 	}
-	c := &Checkpoint{Savepoint: version == savepointVersion}
-	_, wantFlags := c.version()
 	if len(raw) > MaxCheckpointBytes {
 		return nil, fmt.Errorf("decoding checkpoint: %d bytes: %w", len(raw), base.ErrCorrupt)
 	}
 	d := decoder{b: body}
 	flags := d.u32()
+	c := &Checkpoint{Savepoint: flags == flagSavepoint}
 	c.ClusterID = base.ClusterID(d.text())
 	c.Number, c.Incarnation = d.u64(), base.Incarnation(d.u64())
 	c.FormatVersion, c.M, c.CreatedMs = d.u32of64(), int(d.small()), d.u64()
@@ -126,6 +137,12 @@ func DecodeCheckpoint(raw []byte) (*Checkpoint, error) {
 		for _, t := range s.texts() {
 			*t = d.text()
 		}
+		if version == stateModelVersion {
+			if s.TTL, err = ttl.Decode(d.bytes()); err != nil {
+				d.bad = true // other settings would have another version of this format
+			}
+			s.Schema = string(d.bytes())
+		}
 	}
 	c.Shards = make([]Shard, d.count(shardMin, maxKeyGroups))
 	for i := range c.Shards {
@@ -136,7 +153,7 @@ func DecodeCheckpoint(raw []byte) (*Checkpoint, error) {
 		c.Participants[i] = Participant{ID: d.text(), Bytes: d.bytes()}
 	}
 	c.Broadcast, c.Operator = d.bytes(), d.bytes()
-	if d.bad || len(d.b) != 0 || flags != wantFlags {
+	if wantVersion, wantFlags := c.version(); d.bad || len(d.b) != 0 || version != wantVersion || flags != wantFlags {
 		return nil, fmt.Errorf("decoding checkpoint: lengths do not add up: %w", base.ErrCorrupt)
 	}
 	if err := c.validate(); err != nil {

@@ -111,6 +111,12 @@ func dumpCheckpoint(w io.Writer, c *Checkpoint) {
 		s := &c.States[i]
 		fmt.Fprintf(w, "state %d %q of %q kind %q key %q user key %q value %q function %q %q codec %d", s.ID, s.Name, s.Keyspace, s.Kind,
 			s.KeyType, s.UserKeyType, s.ValueType, s.Function, s.FunctionParams, s.CodecVersion)
+		if s.TTL.Used() {
+			fmt.Fprintf(w, " ttl %+v", s.TTL)
+		}
+		if s.Schema != "" {
+			fmt.Fprintf(w, " schema %q", s.Schema)
+		}
 		if s.DroppedMs > 0 {
 			fmt.Fprintf(w, " dropped %s", stamp(s.DroppedMs))
 		}

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/ttl"
 )
 
 // Cluster is the record of the cluster itself.
@@ -119,6 +120,8 @@ type Declaration struct {
 	// FunctionParams is in whatever canonical text the caller chose.
 	FunctionParams string `json:"function_params,omitempty"`
 	CodecVersion   int    `json:"codec_version"`
+	// TTL needs VersionStateModel.
+	TTL ttl.Config `json:"ttl,omitzero"`
 	// DroppedMs is the system time of the drop; 0 while the state is declared.
 	DroppedMs uint64 `json:"dropped_ms,omitempty"`
 

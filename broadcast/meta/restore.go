@@ -270,7 +270,7 @@ func restored(v *View, d *Declaration) (bool, error) {
 		have, _ = v.dropped.Get(d.ID)
 	}
 	if have == nil {
-		return false, nil
+		return false, requireStateVersion(v, d)
 	}
 	if have.Keyspace != d.Keyspace || have.Name != d.Name || have.DroppedMs != d.DroppedMs {
 		return false, conflict("states", fmt.Sprintf("number %d is that of state %s", d.ID, stateName(have.Keyspace, have.Name)))

@@ -6,13 +6,14 @@ import (
 
 	"github.com/keelstate/keelstate/broadcast"
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/ttl"
 )
 
 // DeclareTxn declares a state, and its keyspace with it if it is new. ID and
 // DroppedMs of want are ignored; validate, if not nil, refuses what this package
 // cannot know (kinds, types, functions and what goes together).
 //
-// If an equal state exists, it is returned and the transaction is empty. If it
+// If an equal state exists, it is returned and the transaction is empty, or changes its TTL. If it
 // exists otherwise, or the keyspace has another key type, the error is
 // base.ErrConflict with the field. Else the declaration with its new id is
 // returned with created set; it counts once the transaction has succeeded.
@@ -29,16 +30,18 @@ func DeclareTxn(v *View, want Declaration, validate func(*Declaration) error) (t
 	if v.RestoreUnderWay() != nil {
 		return txn, nil, false, &base.Error{Cause: base.ErrNotReady, Ordinal: -1, Hint: "the cluster is being restored from a checkpoint, which has states of its own; retry when it is founded"}
 	}
+	if err := requireStateVersion(v, &want); err != nil {
+		return txn, nil, false, err
+	}
 	ks := v.Keyspace(want.Keyspace)
 	if ks != nil && ks.KeyType != want.KeyType {
 		return txn, nil, false, differs("key_type", "keyspace "+want.Keyspace, ks.KeyType, want.KeyType)
 	}
 	if have := v.State(want.Keyspace, want.Name); have != nil {
-		if err := sameState(have, &want); err != nil {
-			return txn, nil, false, err
-		}
-		return txn, have, false, nil
+		txn, decl, err = redeclare(have, &want)
+		return txn, decl, false, err
 	}
+	want.TTL = ttl.Initial(want.TTL)
 	id := v.next(counterState)
 	if id > math.MaxUint32 {
 		return txn, nil, false, &base.Error{Cause: base.ErrOutOfRange, Field: "id", Hint: "no state numbers are left", Ordinal: -1}
@@ -77,7 +80,7 @@ func checkDeclaration(d *Declaration) error {
 			return err
 		}
 	}
-	return nil
+	return d.TTL.Validate()
 }
 
 type field struct{ name, value string }
