@@ -32,6 +32,10 @@ type shardRequest struct {
 	Group base.GroupID `json:"group"`
 	Mark  uint64       `json:"mark,omitempty"`
 	To    base.NodeID  `json:"to,omitempty"`
+	// These are set only if a state has a TTL; see callExpiry.
+	Revision base.Revision `json:"revision,omitempty"`
+	Settle   bool          `json:"settle,omitempty"`
+	Applied  uint64        `json:"applied,omitempty"`
 }
 
 type sizes struct {
@@ -81,7 +85,13 @@ func (n *Node) serveAdmin() {
 		return q.To, r.transferTo(ctx, q.To)
 	})
 	onShard(methodSnapshot, func(ctx context.Context, r *replica, _ shardRequest) (any, error) { return r.snapshotNow(ctx) })
-	onShard(methodCompact, func(_ context.Context, r *replica, _ shardRequest) (any, error) { return r.compact() })
+	onShard(methodCompact, func(ctx context.Context, r *replica, q shardRequest) (any, error) {
+		if err := r.machine.WaitApplied(ctx, q.Applied); err != nil {
+			return nil, err
+		}
+		return r.compact()
+	})
+	onShard(methodExpiry, func(ctx context.Context, r *replica, q shardRequest) (any, error) { return r.serveExpiry(ctx, q) })
 	onShard(methodScrub, func(ctx context.Context, r *replica, _ shardRequest) (any, error) { return r.scrubNow(ctx) })
 }
 
@@ -269,9 +279,10 @@ func (n *Node) CompactShard(ctx context.Context, shard base.GroupID) (before, af
 	if err != nil {
 		return 0, 0, err
 	}
+	q := shardRequest{Group: shard, Applied: n.settleShard(ctx, shard)}
 	for _, rep := range rec.Replicas {
 		var s sizes
-		if err := n.callShard(ctx, rep.Node, methodCompact, shardRequest{Group: shard}, &s); err != nil {
+		if err := n.callShard(ctx, rep.Node, methodCompact, q, &s); err != nil {
 			return before, after, fmt.Errorf("compacting %s on node %s: %w", shard, rep.Node, err)
 		}
 		before, after = before+s.A, after+s.B
@@ -286,6 +297,9 @@ func (r *replica) compact() (*sizes, error) {
 	}
 	defer release()
 	if err := store.Flush(); err != nil {
+		return nil, err
+	}
+	if err := r.publishHorizons(); err != nil {
 		return nil, err
 	}
 	s := &sizes{A: store.Stats().DiskBytes}

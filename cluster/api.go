@@ -194,7 +194,7 @@ func (n *Node) WatchTopology(ctx context.Context, fn func(*Topology) error) erro
 	}
 }
 
-// Declare declares a state, idempotently when equal.
+// Declare declares a state, idempotently when equal, or changes its TTL.
 func (n *Node) Declare(ctx context.Context, d state.Declaration) (got state.Declaration, created bool, rev base.Revision, err error) {
 	s, err := n.founded()
 	if err != nil {
@@ -207,7 +207,7 @@ func (n *Node) Declare(ctx context.Context, d state.Declaration) (got state.Decl
 		return got, false, 0, err
 	}
 	want := meta.Declaration{Keyspace: d.Keyspace, Name: d.Name, Kind: d.Kind.String(), KeyType: d.KeyType.String(),
-		ValueType: d.ValueType.String(), Function: d.Function, CodecVersion: int(d.CodecVersion)}
+		ValueType: d.ValueType.String(), Function: d.Function, CodecVersion: int(d.CodecVersion), TTL: d.TTL}
 	if d.Kind == state.KindMap {
 		want.UserKeyType = d.UserKeyType.String()
 	}
@@ -223,6 +223,9 @@ func (n *Node) Declare(ctx context.Context, d state.Declaration) (got state.Decl
 		txn, decl, created, err = meta.DeclareTxn(v, want, nil)
 		return txn, err
 	})
+	if err == nil && decl.TTL.Version > 1 && d.TTL != (state.TTL{}) {
+		err = n.spreadTTL(ctx, max(rev, decl.Revision))
+	}
 	if err != nil {
 		return got, false, 0, err
 	}

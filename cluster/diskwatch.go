@@ -265,7 +265,7 @@ func (d *diskWatch) refuse(req *raftfsm.Request) error {
 func adds(req *raftfsm.Request) bool {
 	for i := range req.Mutations {
 		switch m := &req.Mutations[i].Mutation; {
-		case m.Op == state.OpClear, m.Op == state.OpMapRemove:
+		case m.Op == state.OpClear, m.Op == state.OpMapRemove, m.Op == state.OpWatermark:
 		case m.Op == state.OpListUpdate && len(m.Elements) == 0: // a clear
 		default:
 			return true

@@ -82,6 +82,8 @@ type office struct {
 	term  uint64
 	clock *leaderClock
 	since time.Time
+
+	clockPoll clockPoll
 }
 
 // poller asks other nodes for the highest term they ever stored or voted.

@@ -48,6 +48,7 @@ const (
 	methodIntroduce     = transport.MethodIntroduce
 	methodLockVersion   = uint8(16)
 	methodNonKeyed      = uint8(17)
+	methodExpiry        = uint8(18)
 )
 
 // Node is one server of a cluster. Make it with New, then Start; Close it when

@@ -261,6 +261,7 @@ func (r *replica) check(v *meta.View) {
 		r.hashedAt.clear()
 		r.machine.ReleaseMarks()
 	}
+	r.checkExpiry()
 	if !r.alone && r.lag.level.Load() && r.ready() == "" {
 		r.alone = r.removeReplaced()
 	}
@@ -385,6 +386,7 @@ func (r *replica) slowest() (uint64, bool) {
 
 // steerClock polls a quorum's clocks for the shard clock (W5).
 func (r *replica) steerClock(o *office, answers map[raft.ServerID]transport.TermAnswer) {
+	defer o.clockPoll.done.Store(true)
 	voters, self, err := r.voters()
 	if err != nil {
 		return

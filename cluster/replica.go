@@ -51,6 +51,9 @@ type replica struct {
 	declaring chan struct{}
 	// passing holds one token for who proposes a barrier, as declaring does.
 	passing chan struct{}
+	// ticking holds one token for who proposes a tick for TTL.
+	ticking chan struct{}
+	cleanup cleanup
 	// passedBarrier is the newest barrier for which the uploader's part was begun,
 	// or that the store held when it was opened or installed.
 	passedBarrier atomic.Uint64
@@ -92,7 +95,8 @@ const (
 // starts it. A replica that is found damaged is returned with its damage set
 // and is not started.
 func (n *Node) openReplica(rec *meta.Shard, self meta.Replica) (_ *replica, err error) {
-	r := &replica{node: n, generation: self.Generation, birth: rec.Birth, declaring: make(chan struct{}, 1), passing: make(chan struct{}, 1), group: group{id: rec.ID, replica: self.ReplicaID},
+	r := &replica{node: n, generation: self.Generation, birth: rec.Birth, declaring: make(chan struct{}, 1), passing: make(chan struct{}, 1),
+		ticking: make(chan struct{}, 1), group: group{id: rec.ID, replica: self.ReplicaID},
 		rng: keygroup.Range{Lo: keygroup.Group(rec.Lo), Hi: keygroup.Group(rec.Hi)},
 		dir: filepath.Join(n.opts.DataDir, "groups", fmt.Sprintf("%d", uint64(rec.ID)), fmt.Sprintf("%d", self.Generation))}
 	existed := n.Identity().Replicas[rec.ID] >= self.Generation

@@ -153,6 +153,9 @@ func (r *replica) admit(ctx context.Context, route Route, req *raftfsm.Request) 
 	if err := r.fillGroups(req); err != nil {
 		return w, err
 	}
+	if err := r.stampWrite(req); err != nil {
+		return w, err
+	}
 	if err := r.machine.CheckRequest(req); err != nil {
 		return w, err
 	}
@@ -209,20 +212,10 @@ func undeclared(id engine.FamilyID) error {
 // request names (W1), proposing the declarations that are missing.
 func (r *replica) declare(ctx context.Context, v *meta.View, req *raftfsm.Request) error {
 	h := r.machine.Header()
-	missing := func(id engine.FamilyID) bool {
-		return h.Declaration(id) == nil && v.StateByID(uint32(id)) != nil
+	if lacksAny(h, v, req) {
+		return r.declareAll(ctx, v)
 	}
-	need := false
-	for i := range req.Preconditions {
-		need = need || missing(req.Preconditions[i].State)
-	}
-	for i := range req.Mutations {
-		need = need || missing(req.Mutations[i].State)
-	}
-	if !need {
-		return nil
-	}
-	return r.declareAll(ctx, v)
+	return nil
 }
 
 // declareAll proposes every declared state that the shard does not know yet.
@@ -235,8 +228,10 @@ func (r *replica) declareAll(ctx context.Context, v *meta.View) error {
 	}
 	h := r.machine.Header()
 	var decls []state.Declaration
+	changes := false
 	for _, d := range v.States() {
-		if h.Declaration(engine.FamilyID(d.ID)) == nil {
+		if lacks(h, d) {
+			changes = changes || d.TTL.Version > 1
 			sd, err := stateDeclaration(d)
 			if err != nil {
 				return err
@@ -246,6 +241,11 @@ func (r *replica) declareAll(ctx context.Context, v *meta.View) error {
 	}
 	if len(decls) == 0 {
 		return nil
+	}
+	if changes { // what has expired by now under the old TTL stays expired
+		if err := r.freshenClock(ctx, 0); err != nil {
+			return err
+		}
 	}
 	if _, err := r.command(ctx, raftfsm.AppendDeclare(nil, decls)); err != nil {
 		return fmt.Errorf("declaring states in %s: %w: %w", r.id, base.ErrNotReady, err)
@@ -266,6 +266,10 @@ func (r *replica) fillGroups(req *raftfsm.Request) error {
 	}
 	for i := range req.Mutations {
 		m := &req.Mutations[i]
+		if m.Op == state.OpWatermark {
+			m.Group = h.Range.Lo
+			continue
+		}
 		g, err := groupOf(h, m.State, m.Key)
 		if err != nil {
 			return fieldError(err, fmt.Sprintf("mutations[%d]", m.Ordinal), int(m.Ordinal))
@@ -320,7 +324,7 @@ func stateDeclaration(d *meta.Declaration) (state.Declaration, error) {
 		return state.Declaration{}, fmt.Errorf("reading declaration %s/%s: %w", d.Keyspace, d.Name, err)
 	}
 	out := state.Declaration{ID: engine.FamilyID(d.ID), Keyspace: d.Keyspace, Name: d.Name, Kind: kind,
-		Function: d.Function, CodecVersion: uint16(d.CodecVersion)}
+		Function: d.Function, CodecVersion: uint16(d.CodecVersion), TTL: d.TTL}
 	for _, t := range []struct {
 		text string
 		to   *keygroup.Type

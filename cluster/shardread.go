@@ -50,7 +50,7 @@ func (r *replica) declareForRead(ctx context.Context, route Route, id engine.Fam
 	if v.StateByID(uint32(id)) == nil {
 		return undeclared(id)
 	}
-	if r.machine.Header().Declaration(id) != nil {
+	if !lacks(r.machine.Header(), v.StateByID(uint32(id))) {
 		return nil
 	}
 	if _, err := r.leading(); err != nil {
@@ -61,7 +61,7 @@ func (r *replica) declareForRead(ctx context.Context, route Route, id engine.Fam
 
 // read answers a ReadRequest from one instant.
 func (r *replica) read(ctx context.Context, req *ReadRequest) (*ReadReply, error) {
-	reply, err := r.answer(ctx, req)
+	reply, err := r.answerRefreshed(ctx, req)
 	if err != nil {
 		r.metrics.refused(err)
 		return nil, r.detailed(r.suspect(err))
@@ -71,17 +71,29 @@ func (r *replica) read(ctx context.Context, req *ReadRequest) (*ReadReply, error
 
 func (r *replica) answer(ctx context.Context, req *ReadRequest) (*ReadReply, error) {
 	failed := make([]error, len(req.Queries))
+	var expiry ttlRead
 	for i := range req.Queries {
 		failed[i] = r.declareForRead(ctx, req.Route, req.Queries[i].State)
 		if failed[i] != nil && !errors.Is(failed[i], base.ErrUndeclared) {
 			return nil, failed[i]
 		}
+		expiry.names(r, req.Queries[i].State)
 	}
-	v, err := r.view(ctx, req.Route)
+	v, err := expiry.view(ctx, r, req.Route)
 	if err != nil {
 		return nil, err
 	}
-	defer v.Close()
+	expiry.observe(v)
+	reply, err := r.answerFrom(ctx, v, req, failed)
+	v.Close() // its header stays valid
+	if err != nil {
+		return nil, err
+	}
+	return reply, expiry.finish(ctx, r, v)
+}
+
+// answerFrom answers the queries that have not failed yet.
+func (r *replica) answerFrom(ctx context.Context, v *raftfsm.ReadView, req *ReadRequest, failed []error) (_ *ReadReply, err error) {
 	r.metrics.reads.Inc()
 	reply := &ReadReply{Token: v.Token()}
 	queries := make([]*state.Query, len(req.Queries))
@@ -197,11 +209,12 @@ func fillQuery(h *raftfsm.Header, q *state.Query) error {
 
 // Scan is a scan that is open on one instant.
 type Scan struct {
-	of    *replica
-	view  *raftfsm.ReadView
-	query state.ScanQuery
-	key   *state.Query // in place of query: pages of one key
-	done  bool
+	of     *replica
+	view   *raftfsm.ReadView
+	query  state.ScanQuery
+	key    *state.Query // in place of query: pages of one key
+	done   bool
+	expiry *ttlRead
 }
 
 // scan opens a scan at the present instant.
@@ -222,11 +235,13 @@ func (r *replica) openScan(ctx context.Context, req *ScanRequest) (*Scan, error)
 	if err := r.declareForRead(ctx, req.Route, id); err != nil {
 		return nil, err
 	}
-	v, err := r.view(ctx, req.Route)
+	expiry := &ttlRead{}
+	expiry.names(r, id)
+	v, err := expiry.view(ctx, r, req.Route)
 	if err != nil {
 		return nil, err
 	}
-	s := &Scan{of: r, view: v, query: req.Query}
+	s := &Scan{of: r, view: v, query: req.Query, expiry: expiry}
 	if req.Key != nil {
 		q := *req.Key
 		if err := fillQuery(v.Header, &q); err != nil {
@@ -234,6 +249,7 @@ func (r *replica) openScan(ctx context.Context, req *ScanRequest) (*Scan, error)
 			return nil, err
 		}
 		s.key = &q
+		expiry.observe(v) // a scan of the whole state refreshes nothing
 	}
 	if s.query.Range.Hi == 0 {
 		s.query.Range = v.Range
@@ -259,6 +275,9 @@ func (s *Scan) Next(ctx context.Context) (items []state.ScanItem, cursor []byte,
 	}
 	if err != nil {
 		return nil, nil, false, s.of.suspect(err)
+	}
+	if err := s.expiry.finish(ctx, s.of, s.view); err != nil && !errors.Is(err, errExpiredMeanwhile) {
+		return nil, nil, false, s.of.detailed(err)
 	}
 	s.done = next == nil
 	return items, next, !s.done, nil

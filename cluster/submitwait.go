@@ -3,7 +3,8 @@ package cluster
 import "github.com/keelstate/keelstate/raftfsm"
 
 // SubmitWouldWait says whether Submit may block before it queues this write: for
-// newer metadata, or until the shard has logged a declaration or a checkpoint
+// newer metadata, for a new leader's first poll of the clocks,
+// or until the shard has logged a declaration or a checkpoint
 // barrier. A caller that serves several shards submits such a write on another
 // goroutine.
 func (n *Node) SubmitWouldWait(route Route, req *raftfsm.Request) bool {
@@ -16,15 +17,8 @@ func (n *Node) SubmitWouldWait(route Route, req *raftfsm.Request) bool {
 		return false
 	}
 	h := r.machine.Header()
-	for i := range req.Preconditions {
-		if h.Declaration(req.Preconditions[i].State) == nil {
-			return true
-		}
-	}
-	for i := range req.Mutations {
-		if h.Declaration(req.Mutations[i].State) == nil {
-			return true
-		}
+	if o := r.office.Load(); lacksAny(h, v, req) || o != nil && !o.clockPoll.done.Load() && usesTTL(h, req) {
+		return true
 	}
 	return req.BarrierSeen > h.Barrier || v.Revision() < route.MetadataRevision && !r.knows(v, req)
 }

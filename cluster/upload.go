@@ -220,6 +220,11 @@ func (r *replica) upload(ctx context.Context, c *cut) error {
 	if c.log != nil {
 		return r.uploadChangelog(ctx, c, v, start)
 	}
+	if v.Checkpoint(c.barrier.Number).Savepoint {
+		if err := r.purgeCut(ctx, c); err != nil {
+			return err
+		}
+	}
 	m := manifestOf(c.header, r.node.opts.Driver.Name())
 	if m.Files, err = snapshot.HashFiles(ctx, c.dir, r.snaps.hashes); err != nil {
 		return fmt.Errorf("hashing the files of %s: %w", r.id, err)

@@ -1,0 +1,115 @@
+package cluster
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/keelstate/keelstate/engine/state"
+	"github.com/keelstate/keelstate/raftfsm"
+)
+
+// freshClockMs is how old the shard clock may be for a read of a state with a TTL (W5).
+const freshClockMs = 50
+
+// clockPoll is the first poll of a quorum's clocks in a leader's term.
+type clockPoll struct {
+	once sync.Once
+	done atomic.Bool
+}
+
+// ttlClock returns the leader's clock once it was compared with a quorum's. A new
+// leader starts at the last logged time, which may be long ago.
+func (r *replica) ttlClock() (*leaderClock, error) {
+	o, err := r.leading()
+	if err != nil {
+		return nil, err
+	}
+	if !o.clockPoll.done.Load() {
+		o.clockPoll.once.Do(func() { r.steerClock(o, r.pollMembers()) })
+	}
+	return o.clock, nil
+}
+
+// leadMs returns the latest time that it may really be, or 0 if the clock is not
+// behind that. A value with this timestamp does not expire early while the clock
+// catches up. The node's own wall clock counts only if no quorum contradicts it.
+func (c *leaderClock) leadMs(wall time.Time) uint64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.advanceLocked()
+	now, latest := c.mu.stamp.Milliseconds(), (c.mu.stamp + max(c.mu.slew, 0)).Milliseconds()
+	if own := wall.UnixMilli(); !c.mu.steered || own-latest <= 2*clockAgreement.Milliseconds() {
+		latest = max(latest, own)
+	}
+	if latest == now {
+		return 0
+	}
+	return uint64(latest)
+}
+
+// stampWrite sets the timestamps of a request's mutations. An event time is kept only
+// for states in event time, so nothing new is logged for states without a TTL.
+func (r *replica) stampWrite(req *raftfsm.Request) error {
+	h := r.machine.Header()
+	var lead uint64
+	if usesTTL(h, req) {
+		clock, err := r.ttlClock()
+		if err != nil {
+			return err
+		}
+		lead = clock.leadMs(r.node.opts.WallClock())
+	}
+	for i := range req.Mutations {
+		m := &req.Mutations[i]
+		d := h.Declaration(m.State)
+		if d == nil || !d.TTL.Used() {
+			m.Timestamp = 0
+			continue
+		}
+		if !d.TTL.EventTime {
+			m.Timestamp = lead
+		}
+		r.cleanup.accessed(d)
+	}
+	return nil
+}
+
+func usesTTL(h *raftfsm.Header, req *raftfsm.Request) bool {
+	for id := range req.States() {
+		if d := h.Declaration(id); d != nil && d.TTL.Used() {
+			return true
+		}
+	}
+	return false
+}
+
+// followsClock says whether the shard clock alone makes values of the state expire.
+func followsClock(d *state.Declaration) bool {
+	return d.TTL.Ms != 0 && (!d.TTL.EventTime || d.TTL.IdleMs != 0)
+}
+
+// freshenClock logs a tick if the shard clock is more than maxAgeMs behind. Callers
+// that wait together share one tick.
+func (r *replica) freshenClock(ctx context.Context, maxAgeMs uint64) error {
+	clock, err := r.ttlClock()
+	if err != nil {
+		return err
+	}
+	arrived := clock.NowMs()
+	fresh := func() bool { return r.machine.Header().ClockMs+maxAgeMs >= arrived }
+	if fresh() {
+		return nil
+	}
+	select {
+	case r.ticking <- struct{}{}:
+		defer func() { <-r.ticking }()
+	case <-ctx.Done():
+		return notServed(ctx)
+	}
+	if fresh() {
+		return nil
+	}
+	return r.repeatable(ctx, raftfsm.AppendTick(nil, clock.NowMs()))
+}
