@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/keelstate/keelstate/api/keelstatepb"
+	"github.com/keelstate/keelstate/keygroup"
 )
 
 // cell is one (state, key, namespace), with what routing needs.
@@ -12,7 +13,15 @@ type cell struct {
 	keyType   Type
 	key       []byte
 	namespace *keelstatepb.Namespace // nil is the void namespace
+	group     *keygroup.Group        // in place of a key, for a watermark
 	err       error
+}
+
+func (c *cell) keyGroup(m int) (keygroup.Group, error) {
+	if c.group != nil {
+		return *c.group, nil
+	}
+	return keygroup.GroupOfKey(c.keyType, c.key, m)
 }
 
 // Mutation is one change of one state, made by the handles' ...Op methods. It

@@ -51,11 +51,16 @@ type Declaration struct {
 	ValueType    Type
 	Function     string // Reducing and Aggregating only
 	CodecVersion uint32 // 0 means 1
+	// TTL is nil for a state without one. Declare gives it to an existing state too;
+	// with nil, that state keeps its TTL unless RemoveTTL is set.
+	TTL       *TTL
+	RemoveTTL bool
 }
 
 func (d Declaration) toWire() *keelstatepb.Declaration {
 	out := &keelstatepb.Declaration{Id: d.ID, Keyspace: d.Keyspace, Name: d.Name, Kind: kinds[d.Kind],
-		KeyType: d.KeyType.String(), ValueType: d.ValueType.String(), Function: d.Function, CodecVersion: d.CodecVersion}
+		KeyType: d.KeyType.String(), ValueType: d.ValueType.String(), Function: d.Function, CodecVersion: d.CodecVersion, RemoveTtl: d.RemoveTTL}
+	out.TtlMs, out.TtlOptions = d.TTL.toWire()
 	if d.UserKeyType.IsValid() {
 		out.UserKeyType = d.UserKeyType.String()
 	}
@@ -63,7 +68,7 @@ func (d Declaration) toWire() *keelstatepb.Declaration {
 }
 
 func declarationOf(d *keelstatepb.Declaration) (Declaration, error) {
-	out := Declaration{ID: d.GetId(), Keyspace: d.GetKeyspace(), Name: d.GetName(), Function: d.GetFunction(), CodecVersion: d.GetCodecVersion()}
+	out := Declaration{ID: d.GetId(), Keyspace: d.GetKeyspace(), Name: d.GetName(), Function: d.GetFunction(), CodecVersion: d.GetCodecVersion(), TTL: ttlOf(d)}
 	for k, w := range kinds {
 		if w == d.GetKind() {
 			out.Kind = k
@@ -88,7 +93,7 @@ func declarationOf(d *keelstatepb.Declaration) (Declaration, error) {
 }
 
 // Declare declares a state. Declaring an equal one again does nothing, and
-// created is false; one that differs is ErrConflict and names the field.
+// created is false; one that differs in more than its TTL is ErrConflict and names the field.
 func (c *Client) Declare(ctx context.Context, d Declaration) (got Declaration, created bool, err error) {
 	if err := checkStateName(d.Keyspace, d.Name); err != nil {
 		return d, false, err
@@ -98,6 +103,9 @@ func (c *Client) Declare(ctx context.Context, d Declaration) (got Declaration, c
 	}
 	if !d.KeyType.IsValid() || !d.ValueType.IsValid() {
 		return d, false, invalid("type", "give the types of key and value")
+	}
+	if err := d.TTL.validate(); err != nil {
+		return d, false, err
 	}
 	var resp *keelstatepb.DeclareStateResponse
 	err = c.Call(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
@@ -177,6 +185,7 @@ type Keyspace struct {
 	client  *Client
 	name    string
 	keyType Type
+	ttl     *TTL
 }
 
 // Keyspace names a keyspace; nothing is sent. The cluster refuses declarations
@@ -197,7 +206,7 @@ func (h *handle) Declaration() Declaration { return h.decl }
 
 // declare opens a state, declaring it if it does not exist.
 func (k *Keyspace) declare(ctx context.Context, d Declaration) (*handle, error) {
-	d.Keyspace, d.KeyType = k.name, k.keyType
+	d.Keyspace, d.KeyType, d.TTL = k.name, k.keyType, k.ttl
 	got, _, err := k.client.Declare(ctx, d)
 	if err != nil {
 		return nil, err

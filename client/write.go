@@ -43,6 +43,7 @@ type part struct {
 // begin routes a batch, numbers its parts and sends them; it waits only for
 // room (KC5), for the first topology and for the first session.
 func (c *Client) begin(ctx context.Context, b *Batch) ([]*part, error) {
+	b.takeEventTime(ctx)
 	if b.err != nil {
 		return nil, b.err
 	}
@@ -112,7 +113,7 @@ func (c *Client) cut(b *Batch) ([]*part, error) {
 	var parts []*part
 	byShard := make(map[base.GroupID]*part)
 	place := func(cell *cell) (*part, error) {
-		g, err := keygroup.GroupOfKey(cell.keyType, cell.key, t.table.M())
+		g, err := cell.keyGroup(t.table.M())
 		if err != nil {
 			return nil, invalid("key", err.Error())
 		}
@@ -164,8 +165,12 @@ func ordinal(m *keelstatepb.Mutation, i uint32) *keelstatepb.Mutation {
 	if i == 0 {
 		return m
 	}
+	return copyMutation(m, i)
+}
+
+func copyMutation(m *keelstatepb.Mutation, i uint32) *keelstatepb.Mutation {
 	return &keelstatepb.Mutation{Ordinal: i, State: m.State, Op: m.Op, Key: m.Key, Namespace: m.Namespace, Value: m.Value,
-		Elements: m.Elements, Entries: m.Entries, Sources: m.Sources, NullElements: m.NullElements}
+		Elements: m.Elements, Entries: m.Entries, Sources: m.Sources, NullElements: m.NullElements, EventTimeMs: m.EventTimeMs}
 }
 
 // beginBare sends a write without a session: again only while no attempt can

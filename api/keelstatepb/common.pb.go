@@ -415,17 +415,21 @@ func (x *Range) GetHi() uint32 {
 
 // Declaration is a declared state.
 type Declaration struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            uint32                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"` // given by the cluster; 0 in requests
-	Keyspace      string                 `protobuf:"bytes,2,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
-	Name          string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	Kind          StateKind              `protobuf:"varint,4,opt,name=kind,proto3,enum=keelstate.v1.StateKind" json:"kind,omitempty"`
-	KeyType       string                 `protobuf:"bytes,5,opt,name=key_type,json=keyType,proto3" json:"key_type,omitempty"`
-	UserKeyType   string                 `protobuf:"bytes,6,opt,name=user_key_type,json=userKeyType,proto3" json:"user_key_type,omitempty"` // maps only
-	ValueType     string                 `protobuf:"bytes,7,opt,name=value_type,json=valueType,proto3" json:"value_type,omitempty"`
-	Function      string                 `protobuf:"bytes,8,opt,name=function,proto3" json:"function,omitempty"`                              // Reducing and Aggregating only
-	CodecVersion  uint32                 `protobuf:"varint,9,opt,name=codec_version,json=codecVersion,proto3" json:"codec_version,omitempty"` // 0 in requests means 1
-	TtlMs         uint64                 `protobuf:"varint,10,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`                     // refused as not yet supported when set
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Id           uint32                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"` // given by the cluster; 0 in requests
+	Keyspace     string                 `protobuf:"bytes,2,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Name         string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	Kind         StateKind              `protobuf:"varint,4,opt,name=kind,proto3,enum=keelstate.v1.StateKind" json:"kind,omitempty"`
+	KeyType      string                 `protobuf:"bytes,5,opt,name=key_type,json=keyType,proto3" json:"key_type,omitempty"`
+	UserKeyType  string                 `protobuf:"bytes,6,opt,name=user_key_type,json=userKeyType,proto3" json:"user_key_type,omitempty"` // maps only
+	ValueType    string                 `protobuf:"bytes,7,opt,name=value_type,json=valueType,proto3" json:"value_type,omitempty"`
+	Function     string                 `protobuf:"bytes,8,opt,name=function,proto3" json:"function,omitempty"`                              // Reducing and Aggregating only
+	CodecVersion uint32                 `protobuf:"varint,9,opt,name=codec_version,json=codecVersion,proto3" json:"codec_version,omitempty"` // 0 in requests means 1
+	// The time to live, up to 100 years. In a request it replaces the TTL and all
+	// ttl_options of an existing state; 0 keeps them.
+	TtlMs         uint64      `protobuf:"varint,10,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
+	TtlOptions    *TtlOptions `protobuf:"bytes,11,opt,name=ttl_options,json=ttlOptions,proto3" json:"ttl_options,omitempty"` // needs ttl_ms
+	RemoveTtl     bool        `protobuf:"varint,12,opt,name=remove_ttl,json=removeTtl,proto3" json:"remove_ttl,omitempty"`   // requests only: switch the TTL off
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -530,6 +534,129 @@ func (x *Declaration) GetTtlMs() uint64 {
 	return 0
 }
 
+func (x *Declaration) GetTtlOptions() *TtlOptions {
+	if x != nil {
+		return x.TtlOptions
+	}
+	return nil
+}
+
+func (x *Declaration) GetRemoveTtl() bool {
+	if x != nil {
+		return x.RemoveTtl
+	}
+	return false
+}
+
+// TtlOptions are the settings of a TTL besides its length; see docs/ttl.md.
+type TtlOptions struct {
+	state               protoimpl.MessageState `protogen:"open.v1"`
+	RefreshOnRead       bool                   `protobuf:"varint,1,opt,name=refresh_on_read,json=refreshOnRead,proto3" json:"refresh_on_read,omitempty"` // reads restart the time to live, as writes do
+	ReturnExpired       bool                   `protobuf:"varint,2,opt,name=return_expired,json=returnExpired,proto3" json:"return_expired,omitempty"`   // reads return expired values until they are cleaned up
+	EventTime           bool                   `protobuf:"varint,3,opt,name=event_time,json=eventTime,proto3" json:"event_time,omitempty"`               // measure by the watermark; cannot be changed
+	IdleMs              uint64                 `protobuf:"varint,4,opt,name=idle_ms,json=idleMs,proto3" json:"idle_ms,omitempty"`                        // without a watermark for so long, event time follows the shard clock
+	NoReadCleanup       bool                   `protobuf:"varint,5,opt,name=no_read_cleanup,json=noReadCleanup,proto3" json:"no_read_cleanup,omitempty"`
+	NoSnapshotCleanup   bool                   `protobuf:"varint,6,opt,name=no_snapshot_cleanup,json=noSnapshotCleanup,proto3" json:"no_snapshot_cleanup,omitempty"`
+	NoCompactionCleanup bool                   `protobuf:"varint,7,opt,name=no_compaction_cleanup,json=noCompactionCleanup,proto3" json:"no_compaction_cleanup,omitempty"`
+	IncrementalCleanup  uint64                 `protobuf:"varint,8,opt,name=incremental_cleanup,json=incrementalCleanup,proto3" json:"incremental_cleanup,omitempty"`   // entries checked per access; 0 = none
+	CompactionPeriodMs  uint64                 `protobuf:"varint,9,opt,name=compaction_period_ms,json=compactionPeriodMs,proto3" json:"compaction_period_ms,omitempty"` // 0 = half of ttl_ms, at least 20 s
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
+}
+
+func (x *TtlOptions) Reset() {
+	*x = TtlOptions{}
+	mi := &file_keelstate_v1_common_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TtlOptions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TtlOptions) ProtoMessage() {}
+
+func (x *TtlOptions) ProtoReflect() protoreflect.Message {
+	mi := &file_keelstate_v1_common_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TtlOptions.ProtoReflect.Descriptor instead.
+func (*TtlOptions) Descriptor() ([]byte, []int) {
+	return file_keelstate_v1_common_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *TtlOptions) GetRefreshOnRead() bool {
+	if x != nil {
+		return x.RefreshOnRead
+	}
+	return false
+}
+
+func (x *TtlOptions) GetReturnExpired() bool {
+	if x != nil {
+		return x.ReturnExpired
+	}
+	return false
+}
+
+func (x *TtlOptions) GetEventTime() bool {
+	if x != nil {
+		return x.EventTime
+	}
+	return false
+}
+
+func (x *TtlOptions) GetIdleMs() uint64 {
+	if x != nil {
+		return x.IdleMs
+	}
+	return 0
+}
+
+func (x *TtlOptions) GetNoReadCleanup() bool {
+	if x != nil {
+		return x.NoReadCleanup
+	}
+	return false
+}
+
+func (x *TtlOptions) GetNoSnapshotCleanup() bool {
+	if x != nil {
+		return x.NoSnapshotCleanup
+	}
+	return false
+}
+
+func (x *TtlOptions) GetNoCompactionCleanup() bool {
+	if x != nil {
+		return x.NoCompactionCleanup
+	}
+	return false
+}
+
+func (x *TtlOptions) GetIncrementalCleanup() uint64 {
+	if x != nil {
+		return x.IncrementalCleanup
+	}
+	return 0
+}
+
+func (x *TtlOptions) GetCompactionPeriodMs() uint64 {
+	if x != nil {
+		return x.CompactionPeriodMs
+	}
+	return 0
+}
+
 var File_keelstate_v1_common_proto protoreflect.FileDescriptor
 
 const file_keelstate_v1_common_proto_rawDesc = "" +
@@ -561,7 +688,7 @@ const file_keelstate_v1_common_proto_rawDesc = "" +
 	"\abarrier\x18\x05 \x01(\x04R\abarrier\"'\n" +
 	"\x05Range\x12\x0e\n" +
 	"\x02lo\x18\x01 \x01(\rR\x02lo\x12\x0e\n" +
-	"\x02hi\x18\x02 \x01(\rR\x02hi\"\xb0\x02\n" +
+	"\x02hi\x18\x02 \x01(\rR\x02hi\"\x8a\x03\n" +
 	"\vDeclaration\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x1a\n" +
 	"\bkeyspace\x18\x02 \x01(\tR\bkeyspace\x12\x12\n" +
@@ -574,7 +701,23 @@ const file_keelstate_v1_common_proto_rawDesc = "" +
 	"\bfunction\x18\b \x01(\tR\bfunction\x12#\n" +
 	"\rcodec_version\x18\t \x01(\rR\fcodecVersion\x12\x15\n" +
 	"\x06ttl_ms\x18\n" +
-	" \x01(\x04R\x05ttlMs*e\n" +
+	" \x01(\x04R\x05ttlMs\x129\n" +
+	"\vttl_options\x18\v \x01(\v2\x18.keelstate.v1.TtlOptionsR\n" +
+	"ttlOptions\x12\x1d\n" +
+	"\n" +
+	"remove_ttl\x18\f \x01(\bR\tremoveTtl\"\x82\x03\n" +
+	"\n" +
+	"TtlOptions\x12&\n" +
+	"\x0frefresh_on_read\x18\x01 \x01(\bR\rrefreshOnRead\x12%\n" +
+	"\x0ereturn_expired\x18\x02 \x01(\bR\rreturnExpired\x12\x1d\n" +
+	"\n" +
+	"event_time\x18\x03 \x01(\bR\teventTime\x12\x17\n" +
+	"\aidle_ms\x18\x04 \x01(\x04R\x06idleMs\x12&\n" +
+	"\x0fno_read_cleanup\x18\x05 \x01(\bR\rnoReadCleanup\x12.\n" +
+	"\x13no_snapshot_cleanup\x18\x06 \x01(\bR\x11noSnapshotCleanup\x122\n" +
+	"\x15no_compaction_cleanup\x18\a \x01(\bR\x13noCompactionCleanup\x12/\n" +
+	"\x13incremental_cleanup\x18\b \x01(\x04R\x12incrementalCleanup\x120\n" +
+	"\x14compaction_period_ms\x18\t \x01(\x04R\x12compactionPeriodMs*e\n" +
 	"\aOutcome\x12\x17\n" +
 	"\x13OUTCOME_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13OUTCOME_NOT_APPLIED\x10\x01\x12\x13\n" +
@@ -601,7 +744,7 @@ func file_keelstate_v1_common_proto_rawDescGZIP() []byte {
 }
 
 var file_keelstate_v1_common_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_keelstate_v1_common_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_keelstate_v1_common_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_keelstate_v1_common_proto_goTypes = []any{
 	(Outcome)(0),        // 0: keelstate.v1.Outcome
 	(StateKind)(0),      // 1: keelstate.v1.StateKind
@@ -609,15 +752,17 @@ var file_keelstate_v1_common_proto_goTypes = []any{
 	(*Token)(nil),       // 3: keelstate.v1.Token
 	(*Range)(nil),       // 4: keelstate.v1.Range
 	(*Declaration)(nil), // 5: keelstate.v1.Declaration
+	(*TtlOptions)(nil),  // 6: keelstate.v1.TtlOptions
 }
 var file_keelstate_v1_common_proto_depIdxs = []int32{
 	0, // 0: keelstate.v1.ErrorDetail.outcome:type_name -> keelstate.v1.Outcome
 	1, // 1: keelstate.v1.Declaration.kind:type_name -> keelstate.v1.StateKind
-	2, // [2:2] is the sub-list for method output_type
-	2, // [2:2] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	6, // 2: keelstate.v1.Declaration.ttl_options:type_name -> keelstate.v1.TtlOptions
+	3, // [3:3] is the sub-list for method output_type
+	3, // [3:3] is the sub-list for method input_type
+	3, // [3:3] is the sub-list for extension type_name
+	3, // [3:3] is the sub-list for extension extendee
+	0, // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_keelstate_v1_common_proto_init() }
@@ -631,7 +776,7 @@ func file_keelstate_v1_common_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_keelstate_v1_common_proto_rawDesc), len(file_keelstate_v1_common_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   4,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

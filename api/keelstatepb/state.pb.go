@@ -33,6 +33,9 @@ const (
 	MutationOp_MUTATION_OP_MAP_REMOVE       MutationOp = 6
 	MutationOp_MUTATION_OP_ADD              MutationOp = 7
 	MutationOp_MUTATION_OP_MERGE_NAMESPACES MutationOp = 8
+	// Raises this shard's watermark of the state's keyspace to event_time_ms. The state
+	// has a TTL in event time. There is no key: send it to every shard.
+	MutationOp_MUTATION_OP_WATERMARK MutationOp = 9
 )
 
 // Enum value maps for MutationOp.
@@ -47,6 +50,7 @@ var (
 		6: "MUTATION_OP_MAP_REMOVE",
 		7: "MUTATION_OP_ADD",
 		8: "MUTATION_OP_MERGE_NAMESPACES",
+		9: "MUTATION_OP_WATERMARK",
 	}
 	MutationOp_value = map[string]int32{
 		"MUTATION_OP_UNSPECIFIED":      0,
@@ -58,6 +62,7 @@ var (
 		"MUTATION_OP_MAP_REMOVE":       6,
 		"MUTATION_OP_ADD":              7,
 		"MUTATION_OP_MERGE_NAMESPACES": 8,
+		"MUTATION_OP_WATERMARK":        9,
 	}
 )
 
@@ -372,6 +377,7 @@ type Mutation struct {
 	Entries       []*MapEntry            `protobuf:"bytes,8,rep,name=entries,proto3" json:"entries,omitempty"`                                        // MAP_PUT, MAP_REMOVE
 	Sources       []*NamespaceRef        `protobuf:"bytes,9,rep,name=sources,proto3" json:"sources,omitempty"`                                        // MERGE_NAMESPACES
 	NullElements  []uint32               `protobuf:"varint,10,rep,packed,name=null_elements,json=nullElements,proto3" json:"null_elements,omitempty"` // indices of elements that are null: refused, naming them
+	EventTimeMs   *uint64                `protobuf:"varint,11,opt,name=event_time_ms,json=eventTimeMs,proto3,oneof" json:"event_time_ms,omitempty"`   // since 1970; used by states with a TTL in event time
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -474,6 +480,13 @@ func (x *Mutation) GetNullElements() []uint32 {
 		return x.NullElements
 	}
 	return nil
+}
+
+func (x *Mutation) GetEventTimeMs() uint64 {
+	if x != nil && x.EventTimeMs != nil {
+		return *x.EventTimeMs
+	}
+	return 0
 }
 
 // NamespaceRef is a namespace in a list: absent = the void namespace.
@@ -1679,7 +1692,7 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\buser_key\x18\x01 \x01(\fR\auserKey\x12\x12\n" +
 	"\x04null\x18\x02 \x01(\bR\x04null\x12\x14\n" +
 	"\x05value\x18\x03 \x01(\fR\x05value\x12\x18\n" +
-	"\aversion\x18\x04 \x01(\x04R\aversion\"\xec\x02\n" +
+	"\aversion\x18\x04 \x01(\x04R\aversion\"\xa7\x03\n" +
 	"\bMutation\x12\x18\n" +
 	"\aordinal\x18\x01 \x01(\rR\aordinal\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\rR\x05state\x12(\n" +
@@ -1691,7 +1704,9 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\aentries\x18\b \x03(\v2\x16.keelstate.v1.MapEntryR\aentries\x124\n" +
 	"\asources\x18\t \x03(\v2\x1a.keelstate.v1.NamespaceRefR\asources\x12#\n" +
 	"\rnull_elements\x18\n" +
-	" \x03(\rR\fnullElements\"E\n" +
+	" \x03(\rR\fnullElements\x12'\n" +
+	"\revent_time_ms\x18\v \x01(\x04H\x00R\veventTimeMs\x88\x01\x01B\x10\n" +
+	"\x0e_event_time_ms\"E\n" +
 	"\fNamespaceRef\x125\n" +
 	"\tnamespace\x18\x01 \x01(\v2\x17.keelstate.v1.NamespaceR\tnamespace\"\x8e\x02\n" +
 	"\fPrecondition\x12\x14\n" +
@@ -1796,7 +1811,7 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\bScanPage\x12,\n" +
 	"\x05items\x18\x01 \x03(\v2\x16.keelstate.v1.ScanItemR\x05items\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\fR\x06cursor\x12)\n" +
-	"\x05token\x18\x03 \x01(\v2\x13.keelstate.v1.TokenR\x05token*\xfe\x01\n" +
+	"\x05token\x18\x03 \x01(\v2\x13.keelstate.v1.TokenR\x05token*\x99\x02\n" +
 	"\n" +
 	"MutationOp\x12\x1b\n" +
 	"\x17MUTATION_OP_UNSPECIFIED\x10\x00\x12\x19\n" +
@@ -1807,7 +1822,8 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\x13MUTATION_OP_MAP_PUT\x10\x05\x12\x1a\n" +
 	"\x16MUTATION_OP_MAP_REMOVE\x10\x06\x12\x13\n" +
 	"\x0fMUTATION_OP_ADD\x10\a\x12 \n" +
-	"\x1cMUTATION_OP_MERGE_NAMESPACES\x10\b*\xca\x01\n" +
+	"\x1cMUTATION_OP_MERGE_NAMESPACES\x10\b\x12\x19\n" +
+	"\x15MUTATION_OP_WATERMARK\x10\t*\xca\x01\n" +
 	"\x10PreconditionKind\x12!\n" +
 	"\x1dPRECONDITION_KIND_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18PRECONDITION_KIND_ABSENT\x10\x01\x12\x1d\n" +
@@ -1928,6 +1944,7 @@ func file_keelstate_v1_state_proto_init() {
 		return
 	}
 	file_keelstate_v1_common_proto_init()
+	file_keelstate_v1_state_proto_msgTypes[2].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

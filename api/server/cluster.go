@@ -90,8 +90,6 @@ func declaration(w *keelstatepb.Declaration) (state.Declaration, error) {
 	switch kind := w.GetKind(); {
 	case w == nil:
 		return d, base.Invalid("declaration", "say what to declare")
-	case w.GetTtlMs() != 0:
-		return refuse(base.ErrUnsupported, "ttl_ms", "not yet supported")
 	case w.GetId() != 0:
 		return refuse(base.ErrInvalid, "id", "the cluster gives the id; leave it out")
 	case kind == keelstatepb.StateKind_STATE_KIND_UNSPECIFIED:
@@ -115,12 +113,15 @@ func declaration(w *keelstatepb.Declaration) (state.Declaration, error) {
 			return refuse(err, t.field, "")
 		}
 	}
-	return d, nil
+	var err error
+	d.TTL, err = requestedTTL(w)
+	return d, err
 }
 
 func wireDeclaration(d *state.Declaration) *keelstatepb.Declaration {
 	w := &keelstatepb.Declaration{Id: uint32(d.ID), Keyspace: d.Keyspace, Name: d.Name, Kind: keelstatepb.StateKind(d.Kind),
-		KeyType: d.KeyType.String(), ValueType: d.ValueType.String(), Function: d.Function, CodecVersion: uint32(d.CodecVersion)}
+		KeyType: d.KeyType.String(), ValueType: d.ValueType.String(), Function: d.Function, CodecVersion: uint32(d.CodecVersion),
+		TtlMs: d.TTL.Ms, TtlOptions: wireTTLOptions(&d.TTL)}
 	if d.UserKeyType.IsValid() {
 		w.UserKeyType = d.UserKeyType.String()
 	}

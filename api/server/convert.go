@@ -100,8 +100,11 @@ func precondition(to *state.Precondition, p *keelstatepb.Precondition, i int) er
 // backend's do.
 func mutation(to *raftfsm.Mutation, m *keelstatepb.Mutation) (size int, err error) {
 	op := m.GetOp()
-	if op < keelstatepb.MutationOp_MUTATION_OP_VALUE_PUT || op > keelstatepb.MutationOp_MUTATION_OP_MERGE_NAMESPACES {
+	if op < keelstatepb.MutationOp_MUTATION_OP_VALUE_PUT || op > keelstatepb.MutationOp_MUTATION_OP_WATERMARK {
 		return 0, atMutation(m, badEnum("op", int32(op)))
+	}
+	if to.Timestamp, err = eventTimestamp(m); err != nil {
+		return 0, err
 	}
 	to.Ordinal = m.GetOrdinal()
 	to.Op, to.Key, to.Namespace, to.Value = state.Op(op), present(m.GetKey()), namespace(m.GetNamespace()), m.GetValue()

@@ -111,7 +111,7 @@ func TestRefusedBeforeSubmit(t *testing.T) {
 		err         error
 	}{
 		{"no op", "mutations[3].op", base.ErrInvalid, mutate(&keelstatepb.Mutation{Ordinal: 3})},
-		{"unknown op", "mutations[0].op", base.ErrInvalid, mutate(&keelstatepb.Mutation{Op: 9})},
+		{"unknown op", "mutations[0].op", base.ErrInvalid, mutate(&keelstatepb.Mutation{Op: 10})},
 		{"negative op", "mutations[0].op", base.ErrInvalid, mutate(&keelstatepb.Mutation{Op: -1})},
 		{"null element beyond", "mutations[1].null_elements[0]", base.ErrInvalid,
 			mutate(&keelstatepb.Mutation{Ordinal: 1, Op: keelstatepb.MutationOp_MUTATION_OP_ADD, NullElements: []uint32{0}})},
@@ -125,7 +125,7 @@ func TestRefusedBeforeSubmit(t *testing.T) {
 		{"scan range", "range", base.ErrInvalid, scan(&keelstatepb.ScanRequest{Range: &keelstatepb.Range{}})},
 		{"scan of a key in all namespaces", "filter_namespace", base.ErrUnsupported, scan(&keelstatepb.ScanRequest{FilterKey: true})},
 		{"nothing declared", "declaration", base.ErrInvalid, declare(nil)},
-		{"ttl", "declaration.ttl_ms", base.ErrUnsupported, declare(&keelstatepb.Declaration{Kind: value, TtlMs: 1})},
+		{"ttl", "declaration.ttl_ms", base.ErrInvalid, declare(&keelstatepb.Declaration{Kind: value, TtlMs: 1 << 63})},
 		{"chosen id", "declaration.id", base.ErrInvalid, declare(&keelstatepb.Declaration{Kind: value, Id: 1})},
 		{"no kind", "declaration.kind", base.ErrInvalid, declare(&keelstatepb.Declaration{})},
 		{"unknown kind", "declaration.kind", base.ErrInvalid, declare(&keelstatepb.Declaration{Kind: 6})},

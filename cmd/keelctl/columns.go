@@ -15,7 +15,7 @@ const (
 	writtenColumns     = "shard sequence token"
 	valueColumns       = "value null version token"
 	keyColumns         = "key namespace group shard"
-	stateColumns       = "id keyspace name stateKind keyType userKeyType valueType function codecVersion"
+	stateColumns       = "id keyspace name stateKind keyType userKeyType valueType function codecVersion ttl " + ttlOptionColumns
 )
 
 // columns are the keys of what each command prints, by its path without the
@@ -44,6 +44,7 @@ var columns = map[string]string{
 	"operation show":      operationColumns,
 	"operation watch":     operationColumns,
 	"state declare":       stateColumns + " created",
+	"state watermark":     "keyspace atLeast",
 	"state list":          stateColumns,
 	"state drop":          "keyspace name id stateKind shards keys more",
 	"value get":           valueColumns,

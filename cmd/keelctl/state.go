@@ -15,7 +15,7 @@ import (
 
 func (a *app) stateCommand() *cobra.Command {
 	c := &cobra.Command{Use: "state", Short: "Declare, list and drop states", Example: "  keelctl state list"}
-	c.AddCommand(a.stateDeclare(), a.stateList(), a.stateDrop())
+	c.AddCommand(a.stateDeclare(), a.stateList(), a.stateDrop(), a.stateWatermark())
 	return c
 }
 
@@ -30,25 +30,28 @@ func declarationRecord(d keel.Declaration) record {
 	if d.Function == "" {
 		function = nil
 	}
-	return record{{Name: "id", Value: d.ID}, {Name: "keyspace", Value: d.Keyspace}, {Name: "name", Value: d.Name},
+	return append(record{{Name: "id", Value: d.ID}, {Name: "keyspace", Value: d.Keyspace}, {Name: "name", Value: d.Name},
 		{Name: "stateKind", Value: string(d.Kind)}, {Name: "keyType", Value: typ(d.KeyType)}, {Name: "userKeyType", Value: typ(d.UserKeyType)},
 		{Name: "valueType", Value: typ(d.ValueType)}, {Name: "function", Value: function},
-		{Name: "codecVersion", Value: d.CodecVersion, Wide: true}}
+		{Name: "codecVersion", Value: d.CodecVersion, Wide: true}}, ttlFields(d.TTL)...)
 }
 
 func (a *app) stateDeclare() *cobra.Command {
-	var kind, keyType, userKeyType, valueType, function, ttl string
+	var kind, keyType, userKeyType, valueType, function string
+	var expiry ttlFlags
 	c := &cobra.Command{
-		Use: "declare KEYSPACE NAME --kind KIND", Short: "Declare a state; declaring an equal one again does nothing", Args: cobra.ExactArgs(2),
+		Use: "declare KEYSPACE NAME --kind KIND", Short: "Declare a state or change its TTL; declaring an equal one again does nothing", Args: cobra.ExactArgs(2),
 		Example: `  keelctl state declare flights last --kind value --key-type string --value-type json
   keelctl state declare flights routes --kind map --user-key-type string --value-type int64
   keelctl state declare flights max-delay --kind reducing --function max --value-type int64
-  keelctl state declare flights mean-delay --kind aggregating --function mean --value-type int64`,
+  keelctl state declare flights mean-delay --kind aggregating --function mean --value-type int64
+  keelctl state declare flights recent --kind list --ttl 10m`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if cmd.Flags().Changed("ttl") {
-				return keel.NewError(keel.ErrUnsupported, keel.OutcomeNotApplied, "ttl", "time to live is not yet supported")
+			ttl, err := expiry.parse(cmd.Flags())
+			if err != nil {
+				return usage(err)
 			}
-			d := keel.Declaration{Keyspace: args[0], Name: args[1], Kind: keel.Kind(kind), Function: function}
+			d := keel.Declaration{Keyspace: args[0], Name: args[1], Kind: keel.Kind(kind), Function: function, TTL: ttl, RemoveTTL: expiry.remove}
 			for _, t := range []struct {
 				to         *keel.Type
 				flag, text string
@@ -80,7 +83,7 @@ func (a *app) stateDeclare() *cobra.Command {
 	f.StringVar(&userKeyType, "user-key-type", "string", "type of the user keys, maps only")
 	f.StringVar(&valueType, "value-type", "string", "string, int32, int64, bool, bytes, float64 or json")
 	f.StringVar(&function, "function", "", "function of a reducing or aggregating state, such as sum or quantiles(0.5,0.99)")
-	f.StringVar(&ttl, "ttl", "", "time to live; not yet supported")
+	expiry.add(c)
 	return c
 }
 

@@ -44,6 +44,7 @@ type verb struct {
 
 func (a *app) dataCommand(v verb) *cobra.Command {
 	t := &target{app: a}
+	var eventTime string
 	args := cobra.MinimumNArgs(2 + v.min)
 	if v.max >= 0 {
 		args = cobra.RangeArgs(2+v.min, 2+v.max)
@@ -74,8 +75,18 @@ func (a *app) dataCommand(v verb) *cobra.Command {
 			}
 			ctx, cancel := a.bounded(cmd.Context())
 			defer cancel()
+			if t.given("event-time") {
+				at, err := parseEventTime("--event-time", eventTime)
+				if err != nil {
+					return err
+				}
+				ctx = keel.WithEventTime(ctx, at)
+			}
 			if err := t.open(ctx, args[0], args[1], v); err != nil {
 				return err
+			}
+			if t.given("event-time") && (t.decl.TTL == nil || !t.decl.TTL.EventTime) {
+				return usage(fmt.Errorf("--event-time: the state has no TTL in event time; leave the flag out"))
 			}
 			return v.run(ctx, t, args[2:])
 		},
@@ -86,6 +97,9 @@ func (a *app) dataCommand(v verb) *cobra.Command {
 		namespaceHelp = "only this namespace; without it all namespaces, including the void one"
 	}
 	f.StringVar(&t.name, "namespace", "", namespaceHelp)
+	if v.max != 0 {
+		f.StringVar(&eventTime, "event-time", "", "event time of the write, for a TTL in event time: RFC 3339 or milliseconds since 1970 (default the watermark)")
+	}
 	if v.max != 0 && !v.pairs {
 		t.addValueFile(c)
 	}

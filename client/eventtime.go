@@ -1,0 +1,82 @@
+package keel
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/keelstate/keelstate/api/keelstatepb"
+	"github.com/keelstate/keelstate/internal/ttl"
+)
+
+type eventTimeKey struct{}
+
+// WithEventTime returns a context whose writes have the event time, except mutations
+// that have their own. Only states with a TTL in event time use it.
+func WithEventTime(ctx context.Context, t time.Time) context.Context {
+	return context.WithValue(ctx, eventTimeKey{}, t)
+}
+
+// At returns the mutation with an event time, from 1970 to the year 9999. Without
+// one, a write to a state with a TTL in event time takes the watermark.
+func (m Mutation) At(t time.Time) Mutation {
+	switch {
+	case m.err != nil:
+	case t.Before(time.UnixMilli(0)) || t.After(time.UnixMilli(ttl.MaxEventTimeMs)):
+		m.err = invalid("event_time", fmt.Sprintf("it is in the year %d; use a time from 1970 to 9999", t.UTC().Year()))
+	default:
+		ms := uint64(t.UnixMilli())
+		m.pb = copyMutation(m.pb, 0)
+		m.pb.EventTimeMs = &ms
+	}
+	return m
+}
+
+// takeEventTime gives the context's event time to the mutations that have none.
+func (b *Batch) takeEventTime(ctx context.Context) {
+	t, ok := ctx.Value(eventTimeKey{}).(time.Time)
+	if !ok {
+		return
+	}
+	for i, m := range b.mutations {
+		if m.err == nil && m.pb.EventTimeMs == nil {
+			b.mutations[i] = m.At(t)
+			b.check(b.mutations[i].err, i)
+		}
+	}
+}
+
+// AdvanceWatermark tells every shard that event time in the keyspace has reached t.
+// A watermark never goes back. It takes effect after the writes that this goroutine
+// started before. After an error some shards may have it; call it again.
+func (k *Keyspace) AdvanceWatermark(ctx context.Context, t time.Time) error {
+	if err := checkName("keyspace", k.name, maxStateNameBytes); err != nil {
+		return err
+	}
+	ctx, cancel := k.client.bounded(ctx)
+	defer cancel()
+	states, err := k.client.States(ctx, k.name)
+	if err != nil {
+		return err
+	}
+	// The newest state: a shard that knows it knows the older ones too.
+	var newest uint32
+	for _, d := range slices.DeleteFunc(states, func(d Declaration) bool { return d.TTL == nil || !d.TTL.EventTime }) {
+		newest = max(newest, d.ID)
+	}
+	if newest == 0 {
+		return NewError(ErrUndeclared, OutcomeNotApplied, k.name, "the keyspace has no state with a TTL in event time; declare one first")
+	}
+	if err := k.client.Ready(ctx); err != nil {
+		return err
+	}
+	m := Mutation{pb: &keelstatepb.Mutation{State: newest, Op: keelstatepb.MutationOp_MUTATION_OP_WATERMARK}}.At(t)
+	b := k.client.Batch()
+	for _, shard := range k.client.topo.Load().table.Entries() {
+		m.group = &shard.Range.Lo
+		b.Add(m)
+	}
+	_, err = b.Commit(ctx)
+	return err
+}
