@@ -73,7 +73,7 @@ func foldedHeader(h, from engine.Header) engine.Header {
 func validateWatermark(d *Declaration, m *Mutation) error {
 	switch {
 	case !d.TTL.EventTime:
-		return base.Invalid("state", "a watermark needs a state whose TTL is in event time; declare one first")
+		return base.Invalid("op", "a watermark needs a state whose TTL is in event time; declare one first")
 	case m.Timestamp == 0:
 		return base.Invalid("event_time_ms", "give the time of the watermark")
 	case len(m.Key) > 0 || m.Namespace.Set:

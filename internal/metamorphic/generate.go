@@ -64,6 +64,7 @@ type generator struct {
 	revision base.Revision
 	passed   uint64 // newest barrier
 	log      *Log
+	expiring bool // see withTTL
 }
 
 // Generate draws a log of about n entries.
@@ -79,6 +80,9 @@ func Generate(t *rapid.T, n int) *Log {
 		g.clients = append(g.clients, &client{id: id, next: 1})
 	}
 	g.add(Step{Entry: raftfsm.Entry{Command: raftfsm.AppendInit(nil, g.init)}, Text: "init", Predict: func(*Model) error { return nil }})
+	if g.chance("TTL", 2) {
+		g.withTTL()
+	}
 	g.declare(g.decls)
 	for range n {
 		g.step()
@@ -101,6 +105,9 @@ func (g *generator) step() {
 	g.stamp = uint64(max(0, int(g.stamp)+rapid.IntRange(-20, 100).Draw(g.T, "stamp")))
 	if g.chance("revision", 4) {
 		g.revision++
+	}
+	if g.expiring && g.chance("TTL change", 8) {
+		g.changeTTL()
 	}
 	switch k := g.draw("command", 21); k {
 	default:
@@ -356,7 +363,7 @@ func (g *generator) mutation() state.Mutation {
 			m.Sources = append(m.Sources, g.namespace())
 		}
 	}
-	return m
+	return g.timed(d, m)
 }
 
 func (g *generator) precondition() state.Precondition {

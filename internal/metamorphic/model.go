@@ -43,6 +43,8 @@ type Model struct {
 	Declared  map[engine.FamilyID]*state.Declaration
 	Dropped   map[engine.FamilyID]bool
 	Sessions  map[base.SessionID]*modelSession
+
+	watermark uint64 // of the one keyspace
 }
 
 type modelSession struct {
@@ -74,6 +76,7 @@ func (m *Model) Write(w *Write) []Verdict {
 	m.Clock = max(m.Clock, w.Stamp)
 	var out []Verdict
 	for _, q := range w.Requests {
+		m.expire()
 		out = append(out, m.request(q, w.Revision))
 	}
 	return out
@@ -215,6 +218,11 @@ func (m *Model) execute(q *raftfsm.Request, ms []raftfsm.Mutation) Verdict {
 	if len(ms) > 0 {
 		v.First = m.Sequence + 1
 	}
+	for i := range ms {
+		if ms[i].Op == state.OpWatermark {
+			m.watermark = max(m.watermark, ms[i].Timestamp)
+		}
+	}
 	m.Sequence += uint64(len(ms))
 	v.Sequence = m.Sequence
 	return v
@@ -228,7 +236,7 @@ func (m *Model) Declare(ds []state.Declaration) error {
 		if err := state.ValidateDeclaration(d); err != nil {
 			return err
 		}
-		if old := m.Declared[d.ID]; m.Dropped[d.ID] || old != nil && *old != *d {
+		if old := m.Declared[d.ID]; m.Dropped[d.ID] || old != nil && !old.SameState(d) {
 			return base.ErrConflict
 		}
 	}

@@ -33,12 +33,14 @@ const (
 	EventSwap
 	// EventCompact compacts.
 	EventCompact
+	// EventExpire lets the compaction filter run.
+	EventExpire
 	// Events is the number of events.
 	Events
 )
 
 func (e Event) String() string {
-	return [...]string{"none", "crash", "restart", "flush", "keep", "go back", "swap", "compact"}[e]
+	return [...]string{"none", "crash", "restart", "flush", "keep", "go back", "swap", "compact", "expire"}[e]
 }
 
 // Stage is some entries in one call of ApplyBatch, and an event after them.
@@ -214,6 +216,8 @@ func (r *replica) event(e Event) error {
 		})
 	case EventSwap:
 		return r.swap()
+	case EventExpire:
+		return r.dropExpired()
 	case EventCompact:
 		return r.store.Compact()
 	}
@@ -366,6 +370,7 @@ func Check(m *Model, s *Step, o *raftfsm.Outcome) error {
 			return fmt.Errorf("refused as %q (%v), the model says %q", got, o.Err, want)
 		}
 	}
+	m.expire()
 	if o.ClockMs != m.Clock || o.Sequence != m.Sequence {
 		return fmt.Errorf("clock %d sequence %d, the model says %d and %d", o.ClockMs, o.Sequence, m.Clock, m.Sequence)
 	}

@@ -15,6 +15,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -28,6 +29,7 @@ import (
 type Model struct {
 	layout state.Layout
 	cells  map[place]*cell
+	times  map[engine.FamilyID]times
 }
 
 // place is (state, group, key, namespace).
@@ -45,16 +47,20 @@ type cell struct {
 	version uint64
 	list    []element
 	entries map[string]state.Entry
+
+	written      uint64 // timestamp of payload
+	entryWritten map[string]uint64
 }
 
 type element struct {
-	place [12]byte // sequence and index: the identity of the element for cursors
-	value []byte
+	place   [12]byte // sequence and index: the identity of the element for cursors
+	value   []byte
+	written uint64
 }
 
 // New returns an empty model of a cluster with m key groups.
 func New(m int) *Model {
-	return &Model{layout: state.Layout{M: m}, cells: make(map[place]*cell)}
+	return &Model{layout: state.Layout{M: m}, cells: make(map[place]*cell), times: make(map[engine.FamilyID]times)}
 }
 
 func copyOf(b []byte) []byte { return append([]byte{}, b...) }
@@ -72,6 +78,7 @@ func (m *Model) at(p place) *cell {
 
 // put stores a cell, or forgets it if there is nothing in it.
 func (m *Model) put(p place, c *cell) {
+	c.expire(m.times[p.state].expired)
 	if c.payload == nil && len(c.list) == 0 && len(c.entries) == 0 {
 		delete(m.cells, p)
 		return
@@ -80,7 +87,7 @@ func (m *Model) put(p place, c *cell) {
 }
 
 func (c *cell) clone() *cell {
-	n := &cell{payload: c.payload, version: c.version, list: slices.Clone(c.list)}
+	n := &cell{payload: c.payload, version: c.version, list: slices.Clone(c.list), written: c.written, entryWritten: maps.Clone(c.entryWritten)}
 	if c.entries != nil {
 		n.entries = make(map[string]state.Entry, len(c.entries))
 		for k, e := range c.entries {
@@ -93,6 +100,7 @@ func (c *cell) clone() *cell {
 // Clone returns an independent copy.
 func (m *Model) Clone() *Model {
 	n := New(m.layout.M)
+	n.times = maps.Clone(m.times)
 	for p, c := range m.cells {
 		n.cells[p] = c.clone()
 	}
@@ -117,10 +125,10 @@ func (m *Model) Apply(d *state.Declaration, mu *state.Mutation, st state.Stamp) 
 		return err
 	}
 	p := placeOf(d.ID, mu.Group, mu.Key, mu.Namespace)
-	c := m.at(p).clone()
+	c, written := m.at(p).clone(), m.writtenAt(d, mu)
 	switch mu.Op {
 	case state.OpValuePut:
-		c.payload, c.version = copyOf(mu.Value), st.Sequence
+		c.payload, c.version, c.written = copyOf(mu.Value), st.Sequence, written
 	case state.OpClear:
 		c = &cell{}
 	case state.OpListAdd, state.OpListUpdate:
@@ -128,10 +136,10 @@ func (m *Model) Apply(d *state.Declaration, mu *state.Mutation, st state.Stamp) 
 			c.list = nil
 		}
 		for i, e := range mu.Elements {
-			c.list = append(c.list, newElement(st.Sequence, i, e))
+			c.list = append(c.list, newElement(st.Sequence, i, e, written))
 		}
 	case state.OpMapPut, state.OpMapRemove:
-		c.applyEntries(mu, st)
+		c.applyEntries(mu, st, written)
 	case state.OpAdd:
 		if len(mu.Elements) == 0 {
 			return nil
@@ -143,6 +151,7 @@ func (m *Model) Apply(d *state.Declaration, mu *state.Mutation, st state.Stamp) 
 		if err := c.fold(f, mu.Elements, st); err != nil {
 			return err
 		}
+		c.foldedAt(written, 0)
 	case state.OpMergeNamespaces:
 		return m.merge(d, mu, st)
 	}
@@ -150,16 +159,16 @@ func (m *Model) Apply(d *state.Declaration, mu *state.Mutation, st state.Stamp) 
 	return nil
 }
 
-func newElement(sequence uint64, index int, value []byte) element {
-	e := element{value: copyOf(value)}
+func newElement(sequence uint64, index int, value []byte, written uint64) element {
+	e := element{value: copyOf(value), written: written}
 	binary.BigEndian.PutUint64(e.place[:], sequence)
 	binary.BigEndian.PutUint32(e.place[8:], uint32(index))
 	return e
 }
 
-func (c *cell) applyEntries(mu *state.Mutation, st state.Stamp) {
+func (c *cell) applyEntries(mu *state.Mutation, st state.Stamp, written uint64) {
 	if c.entries == nil {
-		c.entries = make(map[string]state.Entry)
+		c.entries, c.entryWritten = make(map[string]state.Entry), make(map[string]uint64)
 	}
 	for _, e := range mu.Entries {
 		if mu.Op == state.OpMapRemove {
@@ -170,7 +179,7 @@ func (c *cell) applyEntries(mu *state.Mutation, st state.Stamp) {
 		if !e.Null {
 			n.Value = copyOf(e.Value)
 		}
-		c.entries[string(e.UserKey)] = n
+		c.entries[string(e.UserKey)], c.entryWritten[string(e.UserKey)] = n, written
 	}
 }
 
@@ -196,15 +205,16 @@ func (m *Model) merge(d *state.Declaration, mu *state.Mutation, st state.Stamp) 
 	gone := make(map[place]bool)
 	var folded []byte
 	var moved []element
+	var newest uint64
 	for _, s := range mu.Sources {
 		p := placeOf(d.ID, mu.Group, mu.Key, s)
 		c := m.cells[p]
 		if c == nil || gone[p] {
 			continue
 		}
-		gone[p] = true
+		gone[p], newest = true, max(newest, c.written)
 		for _, e := range c.list {
-			moved = append(moved, newElement(st.Sequence, len(moved), e.value))
+			moved = append(moved, newElement(st.Sequence, len(moved), e.value, e.written))
 		}
 		if c.payload == nil {
 			continue
@@ -233,6 +243,7 @@ func (m *Model) merge(d *state.Declaration, mu *state.Mutation, st state.Stamp) 
 			return base.ErrTooLarge
 		}
 		into.payload, into.version = copyOf(folded), st.Sequence
+		into.foldedAt(m.writtenAt(d, mu), newest)
 	}
 	for p := range gone {
 		delete(m.cells, p)
