@@ -5,6 +5,9 @@
 #   log      the bare Raft log: 1, 4 and 16 groups on each log store
 #   writes   single writes and batches on three nodes, and the nodes' memory
 #   reads    linearizable reads and multi-gets on three nodes
+#   ttl      writes with and without a TTL on three nodes
+#   ttldisk  disk use of one store after 10 million writes with a TTL
+#   broadcast  time until a broadcast write reaches all nodes and 1,000 watchers
 #   resume   time until writes resume after SIGKILL of a leader
 #   restart  restart of a node with 1 GB of state
 #   checkpoints  all of these, on nodes and an S3 service that they start and
@@ -19,7 +22,7 @@
 #
 # Variables: SHARDS (4), CLIENTS (1,64,256), MODES (client,grpc), SECONDS_EACH
 # (5) of each measurement, ROUNDS (5) of resume, FILL_BYTES (1 GiB), NODE_MEMORY
-# (1GiB), LIMIT_SECONDS (720) for everything but checkpoints, CHECKPOINT_SECONDS
+# (1GiB), LIMIT_SECONDS (1200) for everything but checkpoints, CHECKPOINT_SECONDS
 # (3000), CHECKPOINT_FLAGS (of `ksbench checkpoints`), KEELSTATE_PPROF=true for
 # profiles.
 set -euo pipefail
@@ -31,7 +34,7 @@ modes=${MODES:-client,grpc}
 seconds=${SECONDS_EACH:-5}
 rounds=${ROUNDS:-5}
 fill_bytes=${FILL_BYTES:-$((1 << 30))}
-limit=${LIMIT_SECONDS:-720}
+limit=${LIMIT_SECONDS:-1200}
 checkpoint_limit=${CHECKPOINT_SECONDS:-3000}
 export NODE_MEMORY=${NODE_MEMORY:-1GiB}
 linked=${ROCKSDB_BUILD:-debian}
@@ -177,6 +180,25 @@ run_reads() {
     memory
 }
 
+run_ttl() {
+    fresh
+    part ttl "three nodes, $shards shards, 64 clients, single writes and batches of 100"
+    ks ttl --endpoints "$endpoints"
+}
+
+run_ttldisk() {
+    part ttldisk "one store, 10 million keys of which 1 million are alive, 100-byte random values"
+    bounded go test -run '^$' -bench '^BenchmarkDiskWithTTL$' -benchtime 1x ./raftfsm
+}
+
+run_broadcast() {
+    cluster_is_up=""
+    fresh
+    part broadcast "three nodes, one writer, 100-byte values"
+    ks broadcast --endpoints "$endpoints"
+    memory
+}
+
 run_resume() {
     fresh
     part resume "the leader of most shards dies by SIGKILL, $rounds rounds; one writer for each shard"
@@ -219,14 +241,14 @@ run_checkpoints() {
 }
 
 parts=("$@")
-[ "${#parts[@]}" -gt 0 ] || parts=(engine log writes reads resume restart checkpoints)
+[ "${#parts[@]}" -gt 0 ] || parts=(engine log writes reads ttl ttldisk broadcast resume restart checkpoints)
 for p in "${parts[@]}"; do
-    case $p in engine | log | writes | reads | resume | restart | checkpoints | checkpoint | modes | rollback | restore | catchup) ;; *) usage ;; esac
+    case $p in engine | log | writes | reads | ttl | ttldisk | broadcast | resume | restart | checkpoints | checkpoint | modes | rollback | restore | catchup) ;; *) usage ;; esac
 done
 
 needs_nodes=""
 for p in "${parts[@]}"; do
-    case $p in engine | log) ;; *) needs_nodes=yes ;; esac
+    case $p in engine | log | ttldisk) ;; *) needs_nodes=yes ;; esac
 done
 mkdir -p .bench
 rm -f .bench/results.jsonl .bench/memory.txt

@@ -117,7 +117,7 @@ func (o *checkpointOptions) with(ctx context.Context, store string, f func(*flee
 }
 
 // show prints and keeps one case of a part. load is the machine's as it began.
-func (o *checkpointOptions) show(part, of, load string, all ...figure) error {
+func (o *common) show(part, of, load string, all ...figure) error {
 	line := fmt.Sprintf("%-10s %-44s", part, of)
 	for _, v := range all {
 		line += "  " + v.Name + " " + number(v.Value)
