@@ -11,6 +11,7 @@ import (
 	"github.com/keelstate/keelstate/engine/state"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/failpoint"
+	"github.com/keelstate/keelstate/internal/schema"
 	"github.com/keelstate/keelstate/keygroup"
 	"github.com/keelstate/keelstate/raftfsm"
 )
@@ -194,20 +195,20 @@ func (n *Node) WatchTopology(ctx context.Context, fn func(*Topology) error) erro
 	}
 }
 
-// Declare declares a state, idempotently when equal, or changes its TTL.
+// Declare declares a state, idempotently when equal, or changes its TTL or schema.
 func (n *Node) Declare(ctx context.Context, d state.Declaration) (got state.Declaration, created bool, rev base.Revision, err error) {
 	s, err := n.founded()
 	if err != nil {
 		return got, false, 0, err
 	}
-	if d.CodecVersion == 0 {
+	if d.CodecVersion == 0 || d.Schema != "" { // the cluster numbers schemas
 		d.CodecVersion = 1
 	}
 	if err := state.ValidateDeclaration(&d); err != nil {
 		return got, false, 0, err
 	}
 	want := meta.Declaration{Keyspace: d.Keyspace, Name: d.Name, Kind: d.Kind.String(), KeyType: d.KeyType.String(),
-		ValueType: d.ValueType.String(), Function: d.Function, CodecVersion: int(d.CodecVersion), TTL: d.TTL}
+		ValueType: d.ValueType.String(), Function: d.Function, CodecVersion: int(d.CodecVersion), TTL: d.TTL, Schema: d.Schema}
 	if d.Kind == state.KindMap {
 		want.UserKeyType = d.UserKeyType.String()
 	}
@@ -229,8 +230,22 @@ func (n *Node) Declare(ctx context.Context, d state.Declaration) (got state.Decl
 	if err != nil {
 		return got, false, 0, err
 	}
-	got, err = stateDeclaration(decl)
+	got, err = clientDeclaration(decl)
 	return got, created, rev, err
+}
+
+// clientDeclaration is the shards' declaration with the schema and its version.
+func clientDeclaration(d *meta.Declaration) (state.Declaration, error) {
+	out, err := stateDeclaration(d)
+	if err != nil || d.Schema == "" {
+		return out, err
+	}
+	s, err := schema.Parse(d.Schema)
+	if err != nil {
+		return out, fmt.Errorf("reading the schema of %s/%s: %w", d.Keyspace, d.Name, err)
+	}
+	out.Schema, out.CodecVersion = d.Schema, uint16(s.Version())
+	return out, nil
 }
 
 // Drop drops a state on every shard.
@@ -268,7 +283,7 @@ func (n *Node) States(ctx context.Context, keyspace string) ([]state.Declaration
 		if keyspace != "" && d.Keyspace != keyspace {
 			continue
 		}
-		sd, err := stateDeclaration(d)
+		sd, err := clientDeclaration(d)
 		if err != nil {
 			return nil, 0, err
 		}

@@ -78,7 +78,7 @@ func restoredStates(c *snapshot.Checkpoint) meta.RestoredStates {
 		want.States = append(want.States, meta.Declaration{
 			ID: d.ID, Keyspace: d.Keyspace, Name: d.Name, Kind: d.Kind, KeyType: d.KeyType, UserKeyType: d.UserKeyType, ValueType: d.ValueType,
 			Function: d.Function, FunctionParams: d.FunctionParams, CodecVersion: int(d.CodecVersion), DroppedMs: d.DroppedMs,
-			TTL: d.TTL,
+			TTL: d.TTL, Schema: d.Schema,
 		})
 	}
 	for _, p := range c.Participants {

@@ -424,12 +424,15 @@ type Declaration struct {
 	UserKeyType  string                 `protobuf:"bytes,6,opt,name=user_key_type,json=userKeyType,proto3" json:"user_key_type,omitempty"` // maps only
 	ValueType    string                 `protobuf:"bytes,7,opt,name=value_type,json=valueType,proto3" json:"value_type,omitempty"`
 	Function     string                 `protobuf:"bytes,8,opt,name=function,proto3" json:"function,omitempty"`                              // Reducing and Aggregating only
-	CodecVersion uint32                 `protobuf:"varint,9,opt,name=codec_version,json=codecVersion,proto3" json:"codec_version,omitempty"` // 0 in requests means 1
+	CodecVersion uint32                 `protobuf:"varint,9,opt,name=codec_version,json=codecVersion,proto3" json:"codec_version,omitempty"` // 0 in requests means 1; with a schema the cluster sets it
 	// The time to live, up to 100 years. In a request it replaces the TTL and all
 	// ttl_options of an existing state; 0 keeps them.
-	TtlMs         uint64      `protobuf:"varint,10,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
-	TtlOptions    *TtlOptions `protobuf:"bytes,11,opt,name=ttl_options,json=ttlOptions,proto3" json:"ttl_options,omitempty"` // needs ttl_ms
-	RemoveTtl     bool        `protobuf:"varint,12,opt,name=remove_ttl,json=removeTtl,proto3" json:"remove_ttl,omitempty"`   // requests only: switch the TTL off
+	TtlMs      uint64      `protobuf:"varint,10,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
+	TtlOptions *TtlOptions `protobuf:"bytes,11,opt,name=ttl_options,json=ttlOptions,proto3" json:"ttl_options,omitempty"` // needs ttl_ms
+	RemoveTtl  bool        `protobuf:"varint,12,opt,name=remove_ttl,json=removeTtl,proto3" json:"remove_ttl,omitempty"`   // requests only: switch the TTL off
+	// The fields of the values; see docs/formats/schema.md. In a request, empty keeps the
+	// state's schema. In a response it has every field that was ever declared.
+	Schema        string `protobuf:"bytes,13,opt,name=schema,proto3" json:"schema,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -546,6 +549,13 @@ func (x *Declaration) GetRemoveTtl() bool {
 		return x.RemoveTtl
 	}
 	return false
+}
+
+func (x *Declaration) GetSchema() string {
+	if x != nil {
+		return x.Schema
+	}
+	return ""
 }
 
 // TtlOptions are the settings of a TTL besides its length; see docs/ttl.md.
@@ -688,7 +698,7 @@ const file_keelstate_v1_common_proto_rawDesc = "" +
 	"\abarrier\x18\x05 \x01(\x04R\abarrier\"'\n" +
 	"\x05Range\x12\x0e\n" +
 	"\x02lo\x18\x01 \x01(\rR\x02lo\x12\x0e\n" +
-	"\x02hi\x18\x02 \x01(\rR\x02hi\"\x8a\x03\n" +
+	"\x02hi\x18\x02 \x01(\rR\x02hi\"\xa2\x03\n" +
 	"\vDeclaration\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x1a\n" +
 	"\bkeyspace\x18\x02 \x01(\tR\bkeyspace\x12\x12\n" +
@@ -705,7 +715,8 @@ const file_keelstate_v1_common_proto_rawDesc = "" +
 	"\vttl_options\x18\v \x01(\v2\x18.keelstate.v1.TtlOptionsR\n" +
 	"ttlOptions\x12\x1d\n" +
 	"\n" +
-	"remove_ttl\x18\f \x01(\bR\tremoveTtl\"\x82\x03\n" +
+	"remove_ttl\x18\f \x01(\bR\tremoveTtl\x12\x16\n" +
+	"\x06schema\x18\r \x01(\tR\x06schema\"\x82\x03\n" +
 	"\n" +
 	"TtlOptions\x12&\n" +
 	"\x0frefresh_on_read\x18\x01 \x01(\bR\rrefreshOnRead\x12%\n" +

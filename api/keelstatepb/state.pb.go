@@ -25,7 +25,7 @@ type MutationOp int32
 
 const (
 	MutationOp_MUTATION_OP_UNSPECIFIED      MutationOp = 0
-	MutationOp_MUTATION_OP_VALUE_PUT        MutationOp = 1
+	MutationOp_MUTATION_OP_VALUE_PUT        MutationOp = 1 // also stores the accumulator of the function "client"
 	MutationOp_MUTATION_OP_CLEAR            MutationOp = 2
 	MutationOp_MUTATION_OP_LIST_ADD         MutationOp = 3
 	MutationOp_MUTATION_OP_LIST_UPDATE      MutationOp = 4
@@ -159,6 +159,8 @@ const (
 	QueryKind_QUERY_KIND_CONTAINS    QueryKind = 2
 	QueryKind_QUERY_KIND_IS_EMPTY    QueryKind = 3
 	QueryKind_QUERY_KIND_PAGE        QueryKind = 4
+	// With the function "client" and a TTL in event time, the answer's only element is
+	// the accumulator's event time in ms, as an int64.
 	QueryKind_QUERY_KIND_ACCUMULATOR QueryKind = 5
 )
 

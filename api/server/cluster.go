@@ -100,7 +100,7 @@ func declaration(w *keelstatepb.Declaration) (state.Declaration, error) {
 		return refuse(base.ErrUnsupported, "codec_version", "use 1")
 	}
 	d = state.Declaration{Keyspace: w.GetKeyspace(), Name: w.GetName(), Kind: state.Kind(w.GetKind()), Function: w.GetFunction(),
-		CodecVersion: uint16(w.GetCodecVersion())}
+		CodecVersion: uint16(w.GetCodecVersion()), Schema: w.GetSchema()}
 	for _, t := range []struct {
 		field, text string
 		to          *keygroup.Type
@@ -121,7 +121,7 @@ func declaration(w *keelstatepb.Declaration) (state.Declaration, error) {
 func wireDeclaration(d *state.Declaration) *keelstatepb.Declaration {
 	w := &keelstatepb.Declaration{Id: uint32(d.ID), Keyspace: d.Keyspace, Name: d.Name, Kind: keelstatepb.StateKind(d.Kind),
 		KeyType: d.KeyType.String(), ValueType: d.ValueType.String(), Function: d.Function, CodecVersion: uint32(d.CodecVersion),
-		TtlMs: d.TTL.Ms, TtlOptions: wireTTLOptions(&d.TTL)}
+		TtlMs: d.TTL.Ms, TtlOptions: wireTTLOptions(&d.TTL), Schema: d.Schema}
 	if d.UserKeyType.IsValid() {
 		w.UserKeyType = d.UserKeyType.String()
 	}

@@ -122,6 +122,9 @@ type Declaration struct {
 	CodecVersion   int    `json:"codec_version"`
 	// TTL needs VersionStateModel.
 	TTL ttl.Config `json:"ttl,omitzero"`
+	// Schema needs VersionStateModel. It holds the codec version that clients see;
+	// CodecVersion is the one that shards see, and does not change.
+	Schema string `json:"schema,omitempty"`
 	// DroppedMs is the system time of the drop; 0 while the state is declared.
 	DroppedMs uint64 `json:"dropped_ms,omitempty"`
 

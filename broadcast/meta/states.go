@@ -6,6 +6,7 @@ import (
 
 	"github.com/keelstate/keelstate/broadcast"
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/schema"
 	"github.com/keelstate/keelstate/internal/ttl"
 )
 
@@ -13,7 +14,7 @@ import (
 // DroppedMs of want are ignored; validate, if not nil, refuses what this package
 // cannot know (kinds, types, functions and what goes together).
 //
-// If an equal state exists, it is returned and the transaction is empty, or changes its TTL. If it
+// If an equal state exists, it is returned and the transaction is empty, or changes its TTL or schema. If it
 // exists otherwise, or the keyspace has another key type, the error is
 // base.ErrConflict with the field. Else the declaration with its new id is
 // returned with created set; it counts once the transaction has succeeded.
@@ -38,10 +39,16 @@ func DeclareTxn(v *View, want Declaration, validate func(*Declaration) error) (t
 		return txn, nil, false, differs("key_type", "keyspace "+want.Keyspace, ks.KeyType, want.KeyType)
 	}
 	if have := v.State(want.Keyspace, want.Name); have != nil {
-		txn, decl, err = redeclare(have, &want)
+		txn, decl, err = redeclare(v, have, &want)
 		return txn, decl, false, err
 	}
 	want.TTL = ttl.Initial(want.TTL)
+	if want.Schema, err = schema.Initial(want.Schema); err != nil {
+		return txn, nil, false, err
+	}
+	if err := checkSchemaRoom(v, len(want.Schema)); err != nil {
+		return txn, nil, false, err
+	}
 	id := v.next(counterState)
 	if id > math.MaxUint32 {
 		return txn, nil, false, &base.Error{Cause: base.ErrOutOfRange, Field: "id", Hint: "no state numbers are left", Ordinal: -1}
@@ -79,6 +86,9 @@ func checkDeclaration(d *Declaration) error {
 		if err := checkText(f.name, f.value); err != nil {
 			return err
 		}
+	}
+	if err := schema.Check(d.Schema, d.ValueType); err != nil {
+		return err
 	}
 	return d.TTL.Validate()
 }

@@ -30,7 +30,7 @@ func Metadata(v *meta.View, number uint64) (*snapshot.Checkpoint, error) {
 		out.States = append(out.States, snapshot.State{
 			ID: d.ID, Keyspace: d.Keyspace, Name: d.Name, Kind: d.Kind, KeyType: d.KeyType, UserKeyType: d.UserKeyType, ValueType: d.ValueType,
 			Function: d.Function, FunctionParams: d.FunctionParams, CodecVersion: uint32(d.CodecVersion), DroppedMs: d.DroppedMs,
-			TTL: d.TTL,
+			TTL: d.TTL, Schema: d.Schema,
 		})
 	}
 	for _, p := range v.Positions(number) {

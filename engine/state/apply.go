@@ -45,6 +45,9 @@ func (l Layout) apply(tx *engine.Txn, d *Declaration, m *Mutation, st Stamp) err
 	cell := l.cell(m.Group, m.Key, m.Namespace)
 	switch m.Op {
 	case OpValuePut:
+		if d.Kind != KindValue && d.TTL.Used() {
+			return replaceAccumulator(tx, d, cell, m.Value, st)
+		}
 		tx.Put(d.ID, cell, appendValue(nil, d, st, 0, m.Value))
 	case OpClear:
 		return l.clear(tx, d, cell)

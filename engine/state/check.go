@@ -62,6 +62,8 @@ type stored struct {
 	null    bool
 	version uint64
 	payload []byte
+
+	timestamp uint64
 }
 
 func parseStored(d *Declaration, raw []byte) (stored, error) {
@@ -69,7 +71,7 @@ func parseStored(d *Declaration, raw []byte) (stored, error) {
 	if err != nil {
 		return stored{}, fmt.Errorf("reading state %d: %w", d.ID, err)
 	}
-	return stored{present: true, null: h.Flags&engine.FlagNull != 0, version: h.Sequence, payload: payload}, nil
+	return stored{present: true, null: h.Flags&engine.FlagNull != 0, version: h.Sequence, payload: payload, timestamp: h.TimestampMs}, nil
 }
 
 // lookup reads what a precondition is about. For a list or whole map only

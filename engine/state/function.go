@@ -98,15 +98,11 @@ func FunctionNames(kind Kind) []string {
 }
 
 // ParseFunction reads the text of a function, for example "sum",
-// "quantiles(0.5,0.99)" or "topk(10)". Errors are base.ErrInvalid, and
-// base.ErrUnsupported for functions that run in the client.
+// "quantiles(0.5,0.99)" or "topk(10)". Errors are base.ErrInvalid.
 func ParseFunction(kind Kind, valueType keygroup.Type, text string) (*Function, error) {
 	name, args, err := splitFunction(text)
 	if err != nil {
 		return nil, err
-	}
-	if kind == KindAggregating && name == "client" {
-		return nil, fmt.Errorf("functions that run in the client: %w", base.ErrUnsupported)
 	}
 	var f *Function
 	switch kind {
@@ -150,7 +146,7 @@ type functionKey struct {
 var plainFunctions = func() map[functionKey]*Function {
 	all := make(map[functionKey]*Function)
 	for _, kind := range []Kind{KindReducing, KindAggregating} {
-		for _, name := range FunctionNames(kind) {
+		for _, name := range append(FunctionNames(kind), ClientFunction) {
 			for _, t := range []keygroup.Type{keygroup.String, keygroup.Int32, keygroup.Int64, keygroup.Bool,
 				keygroup.Bytes, keygroup.Float64, keygroup.JSON} {
 				if f, err := ParseFunction(kind, t, name); err == nil {
@@ -183,7 +179,7 @@ func splitFunction(text string) (name string, args []string, err error) {
 const maxFunctionText = 1024
 
 func unknownFunction(kind Kind, name string, t keygroup.Type) error {
-	return fmt.Errorf("%w: no function %.80q for elements of type %s in a state of kind %s (functions: %s)",
+	return fmt.Errorf("%w: no function %.80q for elements of type %s in a state of kind %s (functions: %s, client)",
 		base.ErrInvalid, name, t, kind, strings.Join(FunctionNames(kind), ", "))
 }
 
@@ -196,6 +192,8 @@ func reducing(name string, t keygroup.Type) (*Function, error) {
 		return sumFunction(KindReducing, t)
 	case name == "min" || name == "max":
 		return extremeFunction(KindReducing, name, t)
+	case name == ClientFunction:
+		return clientFunction(t), nil
 	case name == "first":
 		return &Function{accumulator: pick{t: t}, text: name, mode: foldMerge, merge: engine.MergeFirst, resultType: t}, nil
 	case name == "last":
@@ -236,6 +234,8 @@ func aggregating(name string, args []string, t keygroup.Type) (*Function, error)
 		return nil, unknownFunction(KindAggregating, name, t)
 	}
 	switch {
+	case name == ClientFunction:
+		return clientFunction(t), nil
 	case name == "count":
 		return &Function{accumulator: sumInt{count: true}, text: name, mode: foldMerge, merge: engine.MergeSum128, resultType: keygroup.Int64}, nil
 	case name == "sum":

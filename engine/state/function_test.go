@@ -428,7 +428,7 @@ func TestFunctionTextsAreParsedStrictly(t *testing.T) {
 			t.Errorf("%s %q over %s: %v, %v", c.kind, c.text, c.typ, f, err)
 		}
 	}
-	if _, err := state.ParseFunction(state.KindAggregating, keygroup.Int64, "client"); !errors.Is(err, base.ErrUnsupported) {
+	if _, err := state.ParseFunction(state.KindAggregating, keygroup.Int64, "client(1)"); !errors.Is(err, base.ErrInvalid) {
 		t.Errorf("client: %v", err)
 	}
 }

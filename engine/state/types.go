@@ -30,10 +30,12 @@ type Declaration struct {
 	// ValueType is the type of the value, list element, map value, or of the
 	// element that is added to a Reducing or Aggregating state.
 	ValueType keygroup.Type
-	// Function is the built-in function of a Reducing or Aggregating state.
+	// Function is the built-in function of a Reducing or Aggregating state, or ClientFunction.
 	Function string
-	// CodecVersion is the version of the value codec; 1 for now.
+	// CodecVersion is the version of the value codec; in shards it is always 1.
 	CodecVersion uint16
+	// Schema describes the values to clients; in shards it is always empty.
+	Schema string
 	// TTL may change while the state exists.
 	TTL TTL
 	// Expiry is kept by each shard for itself, and is zero elsewhere.

@@ -14,7 +14,7 @@ import (
 // MaxNameBytes bounds the name of a keyspace and of a state.
 const MaxNameBytes = 128
 
-// CodecVersion is the only version of value codecs so far.
+// CodecVersion is the only codec version that shards know. Schemas do not reach them.
 const CodecVersion = 1
 
 var kindNames = [...]string{
@@ -219,8 +219,8 @@ func (l Layout) ValidateMutation(d *Declaration, m *Mutation) error {
 	if m.Op < OpValuePut || m.Op > OpMergeNamespaces {
 		return base.Invalid("op", "unknown operation")
 	}
-	if !m.Op.fits(d.Kind) {
-		return refuse(fmt.Errorf("%w: operation %d on a state of kind %s", base.ErrWrongKind, m.Op, d.Kind), "op", "")
+	if err := checkOp(d, m.Op); err != nil {
+		return err
 	}
 	if err := l.validateCell(d, m.State, m.Group, m.Key, m.Namespace); err != nil {
 		return err

@@ -35,7 +35,7 @@ func TestDeclarationsAreRefusedByField(t *testing.T) {
 		{"function", base.ErrInvalid, func(d *state.Declaration) { d.Function = "sum" }},
 		{"function", base.ErrInvalid, func(d *state.Declaration) { d.Kind = state.KindReducing }},
 		{"function", base.ErrInvalid, func(d *state.Declaration) { d.Kind, d.Function = state.KindReducing, "count" }},
-		{"function", base.ErrUnsupported, func(d *state.Declaration) { d.Kind, d.Function = state.KindAggregating, "client" }},
+		{"function", base.ErrInvalid, func(d *state.Declaration) { d.Kind, d.Function = state.KindValue, "client" }},
 		{"", nil, func(d *state.Declaration) { d.Kind, d.Function = state.KindAggregating, "topk(3)" }},
 	} {
 		d := decl(0, state.KindValue, keygroup.Int64, "")

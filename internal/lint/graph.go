@@ -140,7 +140,7 @@ func mayImport() map[string][]string {
 		"keygroup":             {"internal/base"},
 		"engine":               {"internal/base", "internal/binfmt", "internal/failpoint", "internal/invariants", "internal/ttl", "internal/vfs", "engine", "keygroup"},
 		"objectstore":          {"internal/base", "internal/binfmt", "internal/vfs", "objectstore"},
-		"broadcast":            {"internal/base", "internal/binfmt", "internal/invariants", "internal/ttl", "broadcast", "keygroup"},
+		"broadcast":            {"internal/base", "internal/binfmt", "internal/invariants", "internal/schema", "internal/ttl", "broadcast", "keygroup"},
 		"snapshot":             {"internal", "snapshot", "engine", "objectstore", "keygroup"},
 		"raftfsm":              {"internal", "raftfsm", "engine", "keygroup", "broadcast", "snapshot"},
 		"cluster":              {"internal", "cluster", "raftfsm", "engine", "keygroup", "broadcast", "snapshot", "objectstore"},

@@ -1,0 +1,60 @@
+package state
+
+import (
+	"fmt"
+
+	"github.com/keelstate/keelstate/engine"
+	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/keygroup"
+)
+
+// ClientFunction is the function of a state whose clients compute the accumulator and
+// store it with OpValuePut. The state's value type is that of the accumulator.
+const ClientFunction = "client"
+
+func clientFunction(t keygroup.Type) *Function {
+	return &Function{accumulator: clientAccumulator{t}, text: ClientFunction, resultType: t}
+}
+
+// clientAccumulator is a value that shards store and return, but cannot fold.
+type clientAccumulator struct{ t keygroup.Type }
+
+func (clientAccumulator) fold([]byte, [][]byte) ([]byte, error) { return nil, refuseServerFold() }
+func (clientAccumulator) combine(_, _ []byte) ([]byte, error)   { return nil, refuseServerFold() }
+func (clientAccumulator) checkElement([]byte) error             { return refuseServerFold() }
+func (clientAccumulator) result(acc []byte) ([]byte, error)     { return acc, nil }
+func (c clientAccumulator) verify(acc []byte) error             { return verifyElement(ClientFunction, c.t, acc) }
+
+func refuseServerFold() error {
+	return refuse(fmt.Errorf("%w: the function of this state runs in the client", base.ErrWrongKind), "op",
+		"add and merge through keel.DeclareReducingFunc or keel.DeclareAggregatingFunc, or put the accumulator with a version precondition")
+}
+
+// checkOp refuses an operation that the state does not have.
+func checkOp(d *Declaration, op Op) error {
+	inClient := d.Function == ClientFunction
+	switch {
+	case inClient && (op == OpAdd || op == OpMergeNamespaces):
+		return refuseServerFold()
+	case op.fits(d.Kind), inClient && op == OpValuePut:
+		return nil
+	}
+	return refuse(fmt.Errorf("%w: operation %d on a state of kind %s", base.ErrWrongKind, op, d.Kind), "op", "")
+}
+
+// replaceAccumulator stores a client's accumulator with the timestamp of an add.
+func replaceAccumulator(tx *engine.Txn, d *Declaration, cell, acc []byte, st Stamp) error {
+	from, _, err := getAccumulator(d.Live(tx, st.ClockMs), d, cell)
+	if err != nil {
+		return err
+	}
+	return putAccumulator(tx, d, cell, foldedHeader(header(d, st, 0), from), acc)
+}
+
+// withEventTime adds an accumulator's event time to the answer, as its only element.
+// A client needs it so that a merge does not shorten the life of its sources.
+func withEventTime(a Answer, s stored) (Answer, error) {
+	ms, err := keygroup.Encode(keygroup.Int64, int64(s.timestamp-1))
+	a.Value, a.Elements = s.payload, [][]byte{ms}
+	return a, err
+}
