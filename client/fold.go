@@ -109,7 +109,7 @@ type Reducing[T any] struct{ fold[T, T] }
 // DeclareReducing declares a Reducing state, or opens it if an equal one
 // exists. The functions are sum, min, max, first, last, concat, bit-and, bit-or.
 func DeclareReducing[T any](ctx context.Context, k *Keyspace, name, function string, codec Codec[T]) (*Reducing[T], error) {
-	h, err := k.declare(ctx, Declaration{Name: name, Kind: KindReducing, ValueType: codec.Type(), Function: function})
+	h, err := k.declare(ctx, Declaration{Name: name, Kind: KindReducing, ValueType: codec.Type(), Function: function}, codec)
 	if err != nil {
 		return nil, err
 	}
@@ -118,7 +118,7 @@ func DeclareReducing[T any](ctx context.Context, k *Keyspace, name, function str
 
 // OpenReducing opens a Reducing state that exists.
 func OpenReducing[T any](ctx context.Context, k *Keyspace, name string, codec Codec[T]) (*Reducing[T], error) {
-	h, err := k.open(ctx, Declaration{Name: name, Kind: KindReducing, ValueType: codec.Type()})
+	h, err := k.open(ctx, Declaration{Name: name, Kind: KindReducing, ValueType: codec.Type()}, codec)
 	if err != nil {
 		return nil, err
 	}
@@ -141,7 +141,7 @@ func DeclareAggregating[In, Out any](ctx context.Context, k *Keyspace, name, fun
 	if err := checkResult(function, in.Type(), out.Type()); err != nil {
 		return nil, err
 	}
-	h, err := k.declare(ctx, Declaration{Name: name, Kind: KindAggregating, ValueType: in.Type(), Function: function})
+	h, err := k.declare(ctx, Declaration{Name: name, Kind: KindAggregating, ValueType: in.Type(), Function: function}, in)
 	if err != nil {
 		return nil, err
 	}
@@ -150,7 +150,7 @@ func DeclareAggregating[In, Out any](ctx context.Context, k *Keyspace, name, fun
 
 // OpenAggregating opens an Aggregating state that exists.
 func OpenAggregating[In, Out any](ctx context.Context, k *Keyspace, name string, in Codec[In], out Codec[Out]) (*Aggregating[In, Out], error) {
-	h, err := k.open(ctx, Declaration{Name: name, Kind: KindAggregating, ValueType: in.Type()})
+	h, err := k.open(ctx, Declaration{Name: name, Kind: KindAggregating, ValueType: in.Type()}, in)
 	if err != nil {
 		return nil, err
 	}

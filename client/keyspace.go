@@ -9,6 +9,7 @@ import (
 
 	"github.com/keelstate/keelstate/api/keelstatepb"
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/schema"
 	"github.com/keelstate/keelstate/keygroup"
 )
 
@@ -50,16 +51,19 @@ type Declaration struct {
 	UserKeyType  Type // maps only
 	ValueType    Type
 	Function     string // Reducing and Aggregating only
-	CodecVersion uint32 // 0 means 1
+	CodecVersion uint32 // 0 means 1; with a Schema the cluster sets it
 	// TTL is nil for a state without one. Declare gives it to an existing state too;
 	// with nil, that state keeps its TTL unless RemoveTTL is set.
 	TTL       *TTL
 	RemoveTTL bool
+	// Schema describes the values; see SchemaOf. If it is empty, an existing state keeps
+	// its schema. The cluster returns every field that was ever declared.
+	Schema string
 }
 
 func (d Declaration) toWire() *keelstatepb.Declaration {
 	out := &keelstatepb.Declaration{Id: d.ID, Keyspace: d.Keyspace, Name: d.Name, Kind: kinds[d.Kind],
-		KeyType: d.KeyType.String(), ValueType: d.ValueType.String(), Function: d.Function, CodecVersion: d.CodecVersion, RemoveTtl: d.RemoveTTL}
+		KeyType: d.KeyType.String(), ValueType: d.ValueType.String(), Function: d.Function, CodecVersion: d.CodecVersion, RemoveTtl: d.RemoveTTL, Schema: d.Schema}
 	out.TtlMs, out.TtlOptions = d.TTL.toWire()
 	if d.UserKeyType.IsValid() {
 		out.UserKeyType = d.UserKeyType.String()
@@ -68,7 +72,7 @@ func (d Declaration) toWire() *keelstatepb.Declaration {
 }
 
 func declarationOf(d *keelstatepb.Declaration) (Declaration, error) {
-	out := Declaration{ID: d.GetId(), Keyspace: d.GetKeyspace(), Name: d.GetName(), Function: d.GetFunction(), CodecVersion: d.GetCodecVersion(), TTL: ttlOf(d)}
+	out := Declaration{ID: d.GetId(), Keyspace: d.GetKeyspace(), Name: d.GetName(), Function: d.GetFunction(), CodecVersion: d.GetCodecVersion(), TTL: ttlOf(d), Schema: d.GetSchema()}
 	for k, w := range kinds {
 		if w == d.GetKind() {
 			out.Kind = k
@@ -93,7 +97,8 @@ func declarationOf(d *keelstatepb.Declaration) (Declaration, error) {
 }
 
 // Declare declares a state. Declaring an equal one again does nothing, and
-// created is false; one that differs in more than its TTL is ErrConflict and names the field.
+// created is false; one that differs in more than its TTL or a compatible change of
+// its schema is ErrConflict and names the field.
 func (c *Client) Declare(ctx context.Context, d Declaration) (got Declaration, created bool, err error) {
 	if err := checkStateName(d.Keyspace, d.Name); err != nil {
 		return d, false, err
@@ -117,6 +122,9 @@ func (c *Client) Declare(ctx context.Context, d Declaration) (got Declaration, c
 	}
 	c.sawRevision(resp.GetRevision())
 	got, err = declarationOf(resp.GetDeclaration())
+	if err == nil && d.Schema != "" && got.Schema == "" {
+		err = NewError(ErrUnsupported, OutcomeApplied, "schema", "an older node declared the state without its schema; upgrade the cluster and declare it again")
+	}
 	return got, resp.GetCreated(), err
 }
 
@@ -205,7 +213,10 @@ type handle struct {
 func (h *handle) Declaration() Declaration { return h.decl }
 
 // declare opens a state, declaring it if it does not exist.
-func (k *Keyspace) declare(ctx context.Context, d Declaration) (*handle, error) {
+func (k *Keyspace) declare(ctx context.Context, d Declaration, values any) (_ *handle, err error) {
+	if d.Schema, err = schemaOf(values); err != nil {
+		return nil, err
+	}
 	d.Keyspace, d.KeyType, d.TTL = k.name, k.keyType, k.ttl
 	got, _, err := k.client.Declare(ctx, d)
 	if err != nil {
@@ -216,7 +227,10 @@ func (k *Keyspace) declare(ctx context.Context, d Declaration) (*handle, error) 
 
 // open opens a state that exists and checks that it is what the caller takes
 // it for.
-func (k *Keyspace) open(ctx context.Context, want Declaration) (*handle, error) {
+func (k *Keyspace) open(ctx context.Context, want Declaration, values any) (_ *handle, err error) {
+	if want.Schema, err = schemaOf(values); err != nil {
+		return nil, err
+	}
 	got, err := k.client.FindState(ctx, k.name, want.Name)
 	if err != nil {
 		return nil, err
@@ -235,6 +249,9 @@ func (k *Keyspace) open(ctx context.Context, want Declaration) (*handle, error) 
 		return mismatch("value_type", got.ValueType, want.ValueType)
 	case got.UserKeyType != want.UserKeyType:
 		return mismatch("user_key_type", got.UserKeyType, want.UserKeyType)
+	}
+	if err := schema.Covers(got.Schema, want.Schema); err != nil {
+		return nil, schemaError(err)
 	}
 	return &handle{client: k.client, decl: got}, nil
 }

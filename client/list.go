@@ -15,7 +15,7 @@ type List[T any] struct {
 
 // DeclareList declares a List state, or opens it if an equal one exists.
 func DeclareList[T any](ctx context.Context, k *Keyspace, name string, codec Codec[T]) (*List[T], error) {
-	h, err := k.declare(ctx, Declaration{Name: name, Kind: KindList, ValueType: codec.Type()})
+	h, err := k.declare(ctx, Declaration{Name: name, Kind: KindList, ValueType: codec.Type()}, codec)
 	if err != nil {
 		return nil, err
 	}
@@ -24,7 +24,7 @@ func DeclareList[T any](ctx context.Context, k *Keyspace, name string, codec Cod
 
 // OpenList opens a List state that exists.
 func OpenList[T any](ctx context.Context, k *Keyspace, name string, codec Codec[T]) (*List[T], error) {
-	h, err := k.open(ctx, Declaration{Name: name, Kind: KindList, ValueType: codec.Type()})
+	h, err := k.open(ctx, Declaration{Name: name, Kind: KindList, ValueType: codec.Type()}, codec)
 	if err != nil {
 		return nil, err
 	}

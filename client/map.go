@@ -16,7 +16,10 @@ type Map[K, V any] struct {
 
 // DeclareMap declares a Map state, or opens it if an equal one exists.
 func DeclareMap[K, V any](ctx context.Context, k *Keyspace, name string, keys Codec[K], values Codec[V]) (*Map[K, V], error) {
-	h, err := k.declare(ctx, Declaration{Name: name, Kind: KindMap, UserKeyType: keys.Type(), ValueType: values.Type()})
+	if err := checkKeyCodec(keys); err != nil {
+		return nil, err
+	}
+	h, err := k.declare(ctx, Declaration{Name: name, Kind: KindMap, UserKeyType: keys.Type(), ValueType: values.Type()}, values)
 	if err != nil {
 		return nil, err
 	}
@@ -25,7 +28,10 @@ func DeclareMap[K, V any](ctx context.Context, k *Keyspace, name string, keys Co
 
 // OpenMap opens a Map state that exists.
 func OpenMap[K, V any](ctx context.Context, k *Keyspace, name string, keys Codec[K], values Codec[V]) (*Map[K, V], error) {
-	h, err := k.open(ctx, Declaration{Name: name, Kind: KindMap, UserKeyType: keys.Type(), ValueType: values.Type()})
+	if err := checkKeyCodec(keys); err != nil {
+		return nil, err
+	}
+	h, err := k.open(ctx, Declaration{Name: name, Kind: KindMap, UserKeyType: keys.Type(), ValueType: values.Type()}, values)
 	if err != nil {
 		return nil, err
 	}

@@ -14,7 +14,7 @@ type Value[T any] struct {
 
 // DeclareValue declares a Value state, or opens it if an equal one exists.
 func DeclareValue[T any](ctx context.Context, k *Keyspace, name string, codec Codec[T]) (*Value[T], error) {
-	h, err := k.declare(ctx, Declaration{Name: name, Kind: KindValue, ValueType: codec.Type()})
+	h, err := k.declare(ctx, Declaration{Name: name, Kind: KindValue, ValueType: codec.Type()}, codec)
 	if err != nil {
 		return nil, err
 	}
@@ -24,7 +24,7 @@ func DeclareValue[T any](ctx context.Context, k *Keyspace, name string, codec Co
 // OpenValue opens a Value state that exists; ErrUndeclared if it does not, and
 // ErrConflict if it is another.
 func OpenValue[T any](ctx context.Context, k *Keyspace, name string, codec Codec[T]) (*Value[T], error) {
-	h, err := k.open(ctx, Declaration{Name: name, Kind: KindValue, ValueType: codec.Type()})
+	h, err := k.open(ctx, Declaration{Name: name, Kind: KindValue, ValueType: codec.Type()}, codec)
 	if err != nil {
 		return nil, err
 	}

@@ -15,7 +15,7 @@ const (
 	writtenColumns     = "shard sequence token"
 	valueColumns       = "value null version token"
 	keyColumns         = "key namespace group shard"
-	stateColumns       = "id keyspace name stateKind keyType userKeyType valueType function codecVersion ttl " + ttlOptionColumns
+	stateColumns       = "id keyspace name stateKind keyType userKeyType valueType function codecVersion ttl " + ttlOptionColumns + " schema"
 )
 
 // columns are the keys of what each command prints, by its path without the

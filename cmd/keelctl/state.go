@@ -26,21 +26,24 @@ func declarationRecord(d keel.Declaration) record {
 		}
 		return t.String()
 	}
-	function := any(d.Function)
-	if d.Function == "" {
-		function = nil
+	text := func(s string) any {
+		if s == "" {
+			return nil
+		}
+		return s
 	}
-	return append(record{{Name: "id", Value: d.ID}, {Name: "keyspace", Value: d.Keyspace}, {Name: "name", Value: d.Name},
+	r := append(record{{Name: "id", Value: d.ID}, {Name: "keyspace", Value: d.Keyspace}, {Name: "name", Value: d.Name},
 		{Name: "stateKind", Value: string(d.Kind)}, {Name: "keyType", Value: typ(d.KeyType)}, {Name: "userKeyType", Value: typ(d.UserKeyType)},
-		{Name: "valueType", Value: typ(d.ValueType)}, {Name: "function", Value: function},
+		{Name: "valueType", Value: typ(d.ValueType)}, {Name: "function", Value: text(d.Function)},
 		{Name: "codecVersion", Value: d.CodecVersion, Wide: true}}, ttlFields(d.TTL)...)
+	return append(r, field{Name: "schema", Value: text(d.Schema), Wide: true})
 }
 
 func (a *app) stateDeclare() *cobra.Command {
-	var kind, keyType, userKeyType, valueType, function string
+	var kind, keyType, userKeyType, valueType, function, schemaFile string
 	var expiry ttlFlags
 	c := &cobra.Command{
-		Use: "declare KEYSPACE NAME --kind KIND", Short: "Declare a state or change its TTL; declaring an equal one again does nothing", Args: cobra.ExactArgs(2),
+		Use: "declare KEYSPACE NAME --kind KIND", Short: "Declare a state or change its TTL or schema; declaring an equal one again does nothing", Args: cobra.ExactArgs(2),
 		Example: `  keelctl state declare flights last --kind value --key-type string --value-type json
   keelctl state declare flights routes --kind map --user-key-type string --value-type int64
   keelctl state declare flights max-delay --kind reducing --function max --value-type int64
@@ -52,6 +55,11 @@ func (a *app) stateDeclare() *cobra.Command {
 				return usage(err)
 			}
 			d := keel.Declaration{Keyspace: args[0], Name: args[1], Kind: keel.Kind(kind), Function: function, TTL: ttl, RemoveTTL: expiry.remove}
+			if cmd.Flags().Changed("schema") {
+				if d.Schema, err = readSchema(schemaFile); err != nil {
+					return usage(fmt.Errorf("--schema: %w", err))
+				}
+			}
 			for _, t := range []struct {
 				to         *keel.Type
 				flag, text string
@@ -82,7 +90,8 @@ func (a *app) stateDeclare() *cobra.Command {
 	f.StringVar(&keyType, "key-type", "string", "string, int32, int64, bool, bytes or tuple(...); one per keyspace")
 	f.StringVar(&userKeyType, "user-key-type", "string", "type of the user keys, maps only")
 	f.StringVar(&valueType, "value-type", "string", "string, int32, int64, bool, bytes, float64 or json")
-	f.StringVar(&function, "function", "", "function of a reducing or aggregating state, such as sum or quantiles(0.5,0.99)")
+	f.StringVar(&function, "function", "", "function of a reducing or aggregating state, such as sum or quantiles(0.5,0.99); client for one in your program")
+	f.StringVar(&schemaFile, "schema", "", "file with the schema of the values, as JSON; without it a state keeps its schema")
 	expiry.add(c)
 	return c
 }
