@@ -17,6 +17,7 @@ rate=${RATE:-1500}
 kill_job_at=${KILL_JOB_AT:-4000}
 kill_node_at=${KILL_NODE_AT:-8000}
 data=${DATA:-examples/flights/testdata} # flights-20k.csv and its expected answer
+airports=examples/flights/testdata/airports.csv
 rows=20000
 
 # free_ports prints a number above which all ports that the nodes need are free.
@@ -50,7 +51,7 @@ clean_up() {
 
 start_job() {
     bin/flights --endpoints "$endpoints" --input "$data/flights-20k.csv" --rate "$rate" --acks "$dir/acks.csv" \
-        --report "$dir/report.csv" --days "$dir/days.csv" 2>>"$dir/job.log" &
+        --airports "$airports" --report "$dir/report.csv" --days "$dir/days.csv" 2>>"$dir/job.log" &
     job=$!
 }
 
@@ -103,6 +104,23 @@ days_of_input() {
     echo origin,day,flights
     awk -F, 'NR > 1 { n[$4 "," substr($1, 1, 10)]++ } END { for (k in n) print k "," n[k] }' "$data/flights-20k.csv" | LC_ALL=C sort
 }
+
+# with_airports joins the expected answer with the airports, by awk alone.
+with_airports() {
+    awk -F, 'NR == FNR {
+            rest = $0 ","
+            for (i = 1; i <= 4; i++) { # iata, name, city, state; a quoted field may have commas
+                match(rest, /^(("[^"]*")+|[^",]*),/)
+                field[i] = substr(rest, 1, RLENGTH - 1)
+                rest = substr(rest, RLENGTH + 1)
+            }
+            place[FNR == 1 ? "origin" : field[1]] = field[3] "," field[4]
+            next
+        }
+        { print $0 "," ($1 in place ? place[$1] : ",") }' "$airports" "$data/flights-20k-expected.csv"
+}
+
+stored_airports() { ctl broadcast entries flights.airports --linearizable -o jsonl --columns key,value; }
 
 # days_sum_to_flights compares the two reports with each other.
 days_sum_to_flights() {
@@ -173,9 +191,15 @@ job=""
 took=$(($(now_ms) - started))
 [ "$code" -eq 0 ] || fail "the job ended with code $code: $(tail -n 1 "$dir/job.log")"
 
+stored_airports >"$dir/airports.jsonl"
+say "demo: city and state come from $(wc -l <"$dir/airports.jsonl") airports in broadcast state"
+say "$(head -n 3 "$dir/report.csv" | sed 's/^/  /')"
+
 say "demo: comparing"
 days_of_input >"$dir/days-expected.csv"
-verdict "report: equal to the expected answer" cmp "$dir/report.csv" "$data/flights-20k-expected.csv"
+with_airports >"$dir/report-expected.csv"
+verdict "report: equal to the expected answer, with city and state" cmp "$dir/report.csv" "$dir/report-expected.csv"
+verdict "broadcast state has every airport" [ "$(wc -l <"$dir/airports.jsonl")" -eq $(($(wc -l <"$airports") - 1)) ]
 verdict "days: equal to a single pass over the input" cmp "$dir/days.csv" "$dir/days-expected.csv"
 verdict "days sum to flights" days_sum_to_flights
 verdict "no row was acknowledged twice" [ "$(acked)" -le "$rows" ]
@@ -199,6 +223,7 @@ ctl cluster init --nodes "$members" --shards 8 --restore "$uri" --dry-run --time
 restoring=$(now_ms)
 found --shards 8 --restore "$uri" || fail "the restored cluster did not become healthy"
 restored_ms=$(($(now_ms) - restoring))
+stored_airports >"$dir/airports-restored.jsonl" # before the job stores them again
 say "demo: it serves after $restored_ms ms; the same job reads its reports"
 start_job
 code=0
@@ -210,6 +235,7 @@ say "demo: comparing"
 eight_shards() { [ "$(ctl shard list -o jsonl --columns id | wc -l)" -eq 8 ]; }
 verdict "restored: five nodes, eight shards" eight_shards
 verdict "restored: the report is the same" cmp "$dir/report.csv" "$dir/before/report.csv"
+verdict "restored: the broadcast state is the same" cmp "$dir/airports-restored.jsonl" "$dir/airports.jsonl"
 verdict "restored: the days are the same" cmp "$dir/days.csv" "$dir/before/days.csv"
 verdict "restored: no row had to be counted again" [ "$(acked)" -eq 0 ]
 verdict "restored: all replicas hold the same" hashes_agree

@@ -14,4 +14,6 @@
 //	delay_mean     Aggregating  mean delay
 //	by_day         Reducing     flights per day, the day is the namespace
 //	turn           Value        with --recovery rollback: which attempt counts (key: newest)
+//
+// With --airports, the broadcast state KEYSPACE.airports maps codes to city and state.
 package main

@@ -37,6 +37,7 @@ func TestParseNamesBadFlags(t *testing.T) {
 		{"--input x --keyspace=", "--keyspace"},
 		{"--input x --endpoints a:1,,b:2", "--endpoints"},
 		{"--input x --rate fast", "rate"},
+		{"--input - --airports -", "--airports"},
 		{"--nonsense", "nonsense"},
 		{"--input x --recovery never", "--recovery"},
 		{"--input x --participant p", "--participant"},

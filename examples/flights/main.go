@@ -92,6 +92,10 @@ func execute(ctx context.Context, o *options, stdout io.Writer, stderr *os.File)
 	if err != nil {
 		return err
 	}
+	airports, err := readAirports(o.airports)
+	if err != nil {
+		return err
+	}
 	client, err := connect(ctx, o)
 	if err != nil {
 		return err
@@ -101,6 +105,9 @@ func execute(ctx context.Context, o *options, stdout io.Writer, stderr *os.File)
 		defer cancel()
 		client.Close(farewell) // the session's lease ends it where this fails
 	}()
+	if err := airports.publishIfAbsent(ctx, o, client); err != nil {
+		return err
+	}
 	s, err := openStore(ctx, client, o.keyspace)
 	if err != nil {
 		return err
@@ -109,6 +116,10 @@ func execute(ctx context.Context, o *options, stdout io.Writer, stderr *os.File)
 		if err := count(ctx, o, s, rows, stderr); err != nil {
 			return err
 		}
+	}
+	// After the count, because a rollback brings back the checkpoint's table.
+	if err := airports.publish(ctx, o, client); err != nil {
+		return err
 	}
 	return reports(ctx, o, s, stdout, stderr)
 }
@@ -202,7 +213,7 @@ func openReader(name string) (*job.Reader, io.Closer, error) {
 func reports(ctx context.Context, o *options, s *store, stdout io.Writer, stderr *os.File) error {
 	if o.report != "" {
 		err := writeFile(o.report, stdout, func(w io.Writer) error {
-			n, err := job.WriteReport(ctx, w, s, o.job.Workers)
+			n, err := writeReport(ctx, o, s, w, stderr)
 			if err == nil && !o.quiet {
 				fmt.Fprintf(stderr, "flights: read back %d origins\n", n)
 			}

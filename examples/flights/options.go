@@ -16,6 +16,7 @@ type options struct {
 	endpoints []string
 	keyspace  string
 	input     string // "" only reports, "-" is standard input
+	airports  string // "" none, "-" standard input
 	skipBad   bool
 	report    string // "" none, "-" standard output
 	days      string
@@ -57,6 +58,7 @@ In the reports, a name that a spreadsheet would run as a formula gets a leading 
 Examples:
   flights --input examples/flights/testdata/flights-20k.csv --report report.csv
   flights --input flights.csv.gz --rate 5000 --skip-bad
+  flights --report - --airports examples/flights/testdata/airports.csv
   flights --report - --days days.csv
   flights --input flights.csv --recovery rollback --participant flights-job
 
@@ -81,6 +83,7 @@ func parse(args []string, getenv func(string) string, stderr io.Writer) (*option
 	f.StringVar(&endpoints, "endpoints", endpoints, "any nodes of the cluster, host:port, separated by commas (KEELSTATE_ENDPOINTS)")
 	f.StringVar(&o.keyspace, "keyspace", "flights", "keyspace of the states")
 	f.StringVar(&o.input, "input", "", "the flights")
+	f.StringVar(&o.airports, "airports", "", "CSV with the columns iata, city, state: keep it as broadcast state, and add city and state to --report")
 	f.BoolVar(&o.skipBad, "skip-bad", false, "name lines that are no flights and continue")
 	f.StringVar(&o.report, "report", "", "write one line per origin here, read back from the cluster")
 	f.StringVar(&o.days, "days", "", "write origin, day and flights here, read back from the cluster")
@@ -122,6 +125,9 @@ func (o *options) validate(rest []string) error {
 	}
 	if o.report == "-" && o.days == "-" {
 		errs = append(errs, errors.New("--days: only one report can go to standard output"))
+	}
+	if o.input == "-" && o.airports == "-" {
+		errs = append(errs, errors.New("--airports: only one file can come from standard input"))
 	}
 	for _, e := range o.endpoints {
 		if e == "" {

@@ -22,6 +22,12 @@ const daysColumns = "origin,day,flights"
 // WriteReport writes one line for each origin, sorted, from what the store
 // holds (FJ6). It asks for parallel origins at once.
 func WriteReport(ctx context.Context, w io.Writer, s Source, parallel int) (origins int, err error) {
+	return WriteReportWithAirports(ctx, w, s, parallel, nil)
+}
+
+// WriteReportWithAirports is WriteReport with the columns city and state at the end,
+// unless lookup is nil.
+func WriteReportWithAirports(ctx context.Context, w io.Writer, s Source, parallel int, lookup AirportLookup) (origins int, err error) {
 	names, err := sortedOrigins(ctx, s)
 	if err != nil {
 		return 0, err
@@ -31,15 +37,27 @@ func WriteReport(ctx context.Context, w io.Writer, s Source, parallel int) (orig
 		return 0, err
 	}
 	out := bufio.NewWriter(w)
-	fmt.Fprintln(out, reportColumns)
+	header := reportColumns
+	if lookup != nil {
+		header += ",city,state"
+	}
+	fmt.Fprintln(out, header)
 	for i, sum := range summaries {
 		flights, top := total(sum.Destinations)
 		if flights == 0 { // claimed by a run that ended before its first row
 			continue
 		}
 		origins++
-		fmt.Fprintf(out, "%s,%d,%d,%d,%.3f,%d,%s,%d,%s\n", csvio.TextCell(names[i]), flights, len(sum.Destinations),
-			sum.DelayMax, sum.DelayMean, sum.DistanceSum, csvio.TextCell(sum.Last.Date), sum.Late, csvio.TextCell(top))
+		place := ""
+		if lookup != nil {
+			a, err := lookup(names[i])
+			if err != nil {
+				return 0, fmt.Errorf("looking up airport %s: %w", names[i], err)
+			}
+			place = "," + csvio.TextCell(a.City) + "," + csvio.TextCell(a.State)
+		}
+		fmt.Fprintf(out, "%s,%d,%d,%d,%.3f,%d,%s,%d,%s%s\n", csvio.TextCell(names[i]), flights, len(sum.Destinations),
+			sum.DelayMax, sum.DelayMean, sum.DistanceSum, csvio.TextCell(sum.Last.Date), sum.Late, csvio.TextCell(top), place)
 	}
 	return origins, out.Flush()
 }
