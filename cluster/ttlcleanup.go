@@ -143,7 +143,7 @@ func (r *replica) reclaimExpired(d *state.Declaration) error {
 			return err
 		}
 	}
-	return r.machine.Reclaim(d.ID, r.publishHorizons)
+	return r.machine.Reclaim(r.ctx, d.ID, r.publishHorizons)
 }
 
 // settle hides, on all replicas at one index, the expired values that a state still

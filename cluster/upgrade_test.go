@@ -9,6 +9,7 @@ import (
 	"github.com/keelstate/keelstate/engine/state"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/testcluster"
+	"github.com/keelstate/keelstate/keygroup"
 )
 
 // upgradeKit is a cluster whose nodes offer the versions in builds; 0 is this build.
@@ -75,6 +76,12 @@ func TestUpgradeIsReversibleUntilItIsFinalized(t *testing.T) {
 		_, err := k.Node(0).AllowRejoin(k.ctx(), "n2", false)
 		return err
 	})
+	expiring := func() error {
+		_, _, _, err := k.Node(0).Declare(k.ctx(), state.Declaration{Keyspace: "gated", Name: "v", Kind: state.KindValue,
+			KeyType: keygroup.String, ValueType: keygroup.String, TTL: state.TTL{Ms: 1000}})
+		return err
+	}
+	k.refuses("keelctl cluster upgrade finalize", expiring)
 	k.Eventually("a dry run passes", func() error { _, err := k.Node(0).FinalizeUpgrade(k.ctx(), nil, true); return err })
 	k.restartWith(1, 1)
 	k.restartWith(1, 0)
@@ -87,6 +94,7 @@ func TestUpgradeIsReversibleUntilItIsFinalized(t *testing.T) {
 	if st := k.status(); st.Version != st.Target || st.Version < 2 {
 		t.Fatalf("%+v", st)
 	}
+	k.Eventually("a TTL is allowed", expiring)
 	k.Stop(1)
 	k.builds[1] = 1
 	if err := k.TryStart(1); !errors.Is(err, base.ErrFormatVersion) {

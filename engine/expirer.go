@@ -1,6 +1,9 @@
 package engine
 
-import "encoding/binary"
+import (
+	"context"
+	"encoding/binary"
+)
 
 // Expirer is implemented by stores that can discard expired values without a write.
 type Expirer interface {
@@ -10,7 +13,7 @@ type Expirer interface {
 	SetHorizon(f FamilyID, horizon uint64) error
 	// DropExpired discards those values now, as far as they are flushed. It may run
 	// beside the writer.
-	DropExpired(f FamilyID) error
+	DropExpired(ctx context.Context, f FamilyID) error
 }
 
 // Timestamp returns the timestamp of a stored value, or 0 if its header is not valid.

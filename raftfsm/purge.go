@@ -24,7 +24,7 @@ func PurgeExpired(ctx context.Context, store engine.Store) error {
 			return err
 		}
 		if expirer, ok := store.(engine.Expirer); ok {
-			if err := expirer.DropExpired(id); err != nil { // compacts the deletions away
+			if err := expirer.DropExpired(ctx, id); err != nil { // compacts the deletions away
 				return err
 			}
 		}

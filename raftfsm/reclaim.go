@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"sync"
@@ -134,7 +135,7 @@ func durableHorizons(store engine.Store, h *Header) (map[engine.FamilyID]uint64,
 // tenth of a sample in a large one. Between the flush and the compaction it calls
 // publish, which calls PublishHorizons and may wait for views to close. One call runs
 // at a time, beside ApplyBatch.
-func (m *Machine) Reclaim(id engine.FamilyID, publish func() error) error {
+func (m *Machine) Reclaim(ctx context.Context, id engine.FamilyID, publish func() error) error {
 	store, release, err := m.Store()
 	if err != nil {
 		return err
@@ -160,5 +161,5 @@ func (m *Machine) Reclaim(id engine.FamilyID, publish func() error) error {
 	if err := publish(); err != nil {
 		return err
 	}
-	return expirer.DropExpired(id)
+	return expirer.DropExpired(ctx, id)
 }

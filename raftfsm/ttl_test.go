@@ -103,7 +103,7 @@ func (r *replica) publish() error {
 func (r *replica) reclaim() {
 	r.t.Helper()
 	for _, d := range testDeclarations() {
-		r.must(r.m.Reclaim(d.ID, r.publish))
+		r.must(r.m.Reclaim(r.t.Context(), d.ID, r.publish))
 	}
 }
 
@@ -212,7 +212,7 @@ func TestCompactionKeepsWhatReplayNeeds(t *testing.T) {
 		r.at(1090, add(sumID, "k", i64(1)))
 		r.at(1150)
 		r.must(r.publish())
-		r.must(r.store.(engine.Expirer).DropExpired(sumID))
+		r.must(r.store.(engine.Expirer).DropExpired(t.Context(), sumID))
 		r.restart(false)
 		if got := r.sum("k"); got != 6 {
 			t.Errorf("the sum after replay is %d", got)

@@ -1,6 +1,7 @@
 package fault
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/keelstate/keelstate/engine"
@@ -14,9 +15,9 @@ func (s *Store) SetHorizon(f engine.FamilyID, horizon uint64) error {
 }
 
 // DropExpired implements engine.Expirer. For faults it counts as a compaction.
-func (s *Store) DropExpired(f engine.FamilyID) error {
+func (s *Store) DropExpired(ctx context.Context, f engine.FamilyID) error {
 	return s.expire(func(e engine.Expirer) error {
-		return s.plan.run(OpCompact, s.dir, func() error { return e.DropExpired(f) })
+		return s.plan.run(OpCompact, s.dir, func() error { return e.DropExpired(ctx, f) })
 	})
 }
 

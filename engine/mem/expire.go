@@ -1,6 +1,10 @@
 package mem
 
-import "github.com/keelstate/keelstate/engine"
+import (
+	"context"
+
+	"github.com/keelstate/keelstate/engine"
+)
 
 // expireChunk is how many entries DropExpired examines while the writer waits.
 const expireChunk = 4096
@@ -15,9 +19,9 @@ func (s *store) SetHorizon(f engine.FamilyID, horizon uint64) error {
 }
 
 // DropExpired implements engine.Expirer. The flush replaces the image on disk.
-func (s *store) DropExpired(f engine.FamilyID) error {
+func (s *store) DropExpired(ctx context.Context, f engine.FamilyID) error {
 	var from []byte
-	for {
+	for ctx.Err() == nil {
 		if err := s.changeFamily(f, func(p *pending) { from = p.dropExpired(from) }); err != nil {
 			return err
 		}
@@ -25,6 +29,7 @@ func (s *store) DropExpired(f engine.FamilyID) error {
 			return s.Flush()
 		}
 	}
+	return ctx.Err()
 }
 
 func (s *store) changeFamily(f engine.FamilyID, change func(*pending)) error {

@@ -1,6 +1,7 @@
 package mem
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -215,7 +216,7 @@ func (s *store) Compact() error {
 		if f.horizon == 0 {
 			continue
 		}
-		if err := s.DropExpired(id); err != nil && !errors.Is(err, base.ErrNotFound) {
+		if err := s.DropExpired(context.Background(), id); err != nil && !errors.Is(err, base.ErrNotFound) {
 			return err
 		}
 	}

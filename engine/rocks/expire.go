@@ -4,6 +4,7 @@ package rocks
 import "C"
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/keelstate/keelstate/engine"
@@ -19,11 +20,12 @@ func (s *Store) SetHorizon(id engine.FamilyID, horizon uint64) error {
 }
 
 // DropExpired implements engine.Expirer by rewriting every file of the family.
-func (s *Store) DropExpired(id engine.FamilyID) error {
+func (s *Store) DropExpired(ctx context.Context, id engine.FamilyID) error {
 	if err := s.enter("expiring values"); err != nil {
 		return err
 	}
 	defer s.gate.leave()
+	defer s.cancelWith(ctx)()
 	live, release := s.holdFamilies()
 	defer release()
 	for _, f := range live {

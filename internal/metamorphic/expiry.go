@@ -1,6 +1,7 @@
 package metamorphic
 
 import (
+	"context"
 	"slices"
 
 	"github.com/keelstate/keelstate/engine"
@@ -72,7 +73,7 @@ func (r *replica) dropExpired() error {
 	}
 	if expirer, ok := r.store.(engine.Expirer); ok {
 		for _, d := range r.m.Header().Expiring() {
-			if err := expirer.DropExpired(d.ID); err != nil {
+			if err := expirer.DropExpired(context.Background(), d.ID); err != nil {
 				return err
 			}
 		}
