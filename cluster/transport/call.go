@@ -40,7 +40,7 @@ func (t *Transport) callHandler(method uint8) CallHandler {
 // base.ErrDeadline, base.ErrUnsupported (no such method), base.ErrOverloaded.
 func (t *Transport) Call(ctx context.Context, node base.NodeID, method uint8, req []byte) ([]byte, error) {
 	if len(req) > MaxCall {
-		return nil, fmt.Errorf("calling method %d of node %s with %d bytes: %w", method, node, len(req), base.ErrTooLarge)
+		return nil, fmt.Errorf("calling node %s with %d bytes: %w", node, len(req), base.ErrTooLarge)
 	}
 	var body []byte
 	var err error
@@ -53,9 +53,9 @@ func (t *Transport) Call(ctx context.Context, node base.NodeID, method uint8, re
 	case err == nil:
 		return body, nil
 	case errors.Is(err, context.DeadlineExceeded) && ctx.Err() != nil:
-		return nil, fmt.Errorf("calling method %d of node %s: %w: %w", method, node, base.ErrDeadline, err)
+		return nil, fmt.Errorf("calling node %s: %w: %w", node, base.ErrDeadline, err)
 	}
-	return nil, fmt.Errorf("calling method %d of node %s: %w", method, node, err)
+	return nil, fmt.Errorf("calling node %s: %w", node, err)
 }
 
 func (t *Transport) callRemote(ctx context.Context, node base.NodeID, method uint8, req []byte) ([]byte, error) {
