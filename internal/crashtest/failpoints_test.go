@@ -213,11 +213,13 @@ func (c *run) crash(drive func(ctx context.Context) error) {
 		c.t.Fatalf("nobody came to %s; the last try: %v%s", c.point, <-drivesUntil, c.hits())
 	}
 	for i := range c.n {
-		// One that cannot be asked is ending at this moment.
-		if _, err := c.call(i, http.MethodDelete, ""); err != nil {
-			select {
-			case <-c.n[i].gone:
-			case <-time.After(20 * time.Second):
+		// A node that does not answer is exiting, or has not started to listen yet.
+		for deadline := time.Now().Add(20 * time.Second); !c.ended(i); pause(c.t.Context(), 20*time.Millisecond) {
+			_, err := c.call(i, http.MethodDelete, "")
+			if err == nil {
+				break
+			}
+			if time.Now().After(deadline) {
 				c.t.Fatalf("disarming %s: %v", c.n[i].id, err)
 			}
 		}
