@@ -70,7 +70,7 @@ and report.html. After a failure the nodes' data stays too.`,
 	f.StringVar(&disk, "disk", "auto", "auto, plain, fault, ext4 or tmpfs")
 	f.StringSliceVar(&o.Faults, "faults", nil, "kinds or names of faults; all that are possible here if none are given")
 	f.StringSliceVar(&o.Without, "without", nil, "kinds or names of faults to leave out")
-	f.StringSliceVar(&o.Workloads, "workloads", nil, "workloads; all if none are given")
+	f.StringSliceVar(&o.Workloads, "workloads", nil, "workloads; all but ttl if none are given")
 	f.Float64Var(&o.Rate, "rate", 4000, "operations a second of each workload, at most")
 	f.IntVar(&o.Keys, "keys", 192, "keys that each workload uses at a time")
 	f.IntVar(&o.Batch, "batch", 128, "operations that go in one call at most, each judged by itself; 1 for none")

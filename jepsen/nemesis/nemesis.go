@@ -104,6 +104,8 @@ type Env struct {
 	Fleet *host.Fleet
 	// Clock is nil where nodes have no control of their clock.
 	Clock Clock
+	// OneWrongClock keeps the clocks of every quorum right.
+	OneWrongClock bool
 	// StoreLacks says why there is no object store, if there is none.
 	StoreLacks error
 	// StopLimit bounds a graceful stop, after which the node is killed; default

@@ -18,6 +18,8 @@ func otherFaults(e *Env) []*fault {
 	var clockLacks error
 	if e.Clock == nil {
 		clockLacks = errors.New("the nodes have no control of their clocks")
+	} else if e.OneWrongClock && len(e.Fleet.Nodes) < 3 {
+		clockLacks = errors.New("a quorum of right clocks needs 3 nodes")
 	}
 	return []*fault{
 		{name: "cpu-one", kind: KindCPU, inject: e.starve(always(e.one)), lacks: e.groupLacks(host.CapCPU)},
@@ -165,6 +167,9 @@ func (e *Env) clocks(ctx context.Context, rnd *rand.Rand, what string, offset ti
 	nodes := e.some(rnd)
 	if rnd.IntN(4) == 0 {
 		nodes = e.all(rnd)
+	}
+	if e.OneWrongClock {
+		nodes = nodes[:1]
 	}
 	return inject(nodes, what+" on "+list(names(nodes)), func(n *host.Node) error { return e.Clock.Set(ctx, n, offset, ppm) },
 		func(n *host.Node) error {

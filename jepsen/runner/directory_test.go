@@ -22,13 +22,13 @@ import (
 // schedule. A long run adds a schedule that mixes them with other faults.
 func TestCrashDirectoryMistakes(t *testing.T) {
 	o := options(t)
-	o.Faults, o.Workloads = []string{"clone", "old-copy", "truncated-log"}, nil
+	o.Faults, o.Workloads = []string{"clone", "old-copy", "truncated-log"}, append(allWorkloads(), workload.TTL)
 	t.Run("each once", func(t *testing.T) { eachFaultOnce(t, o) })
 	if os.Getenv("KEELSTATE_LONG") == "" {
 		return
 	}
 	o.Dir, o.Duration, o.Episode = t.TempDir(), 90*time.Second, 45*time.Second
-	o.Faults = append(o.Faults, "kill", "pause")
+	o.Faults = append(o.Faults, "kill", "pause", "clock")
 	if host.Detect().Has(host.CapFuse) {
 		o.Faults = append(o.Faults, "lying-fsync", "power-loss")
 	}

@@ -48,7 +48,7 @@ type Options struct {
 	Faults []string
 	// Without are names or kinds that are left out of these.
 	Without []string
-	// Workloads are names; none means all.
+	// Workloads are names; none means all but workload.TTL.
 	Workloads []string
 	// Rate bounds each workload's operations a second; default 4000.
 	Rate float64
@@ -165,7 +165,7 @@ func (o *Options) validate() error {
 	}
 	for i, name := range o.Workloads {
 		if _, ok := workload.New(name, workload.Config{}); !ok {
-			bad = append(bad, usage("there is no workload %q; there are %s", name, strings.Join(allWorkloads(), ", ")))
+			bad = append(bad, usage("there is no workload %q; there are %s", name, strings.Join(append(allWorkloads(), workload.TTL), ", ")))
 		} else if slices.Contains(o.Workloads[:i], name) {
 			bad = append(bad, usage("the workload %q is given twice", name))
 		}

@@ -19,6 +19,7 @@ import (
 	"github.com/keelstate/keelstate/jepsen/host"
 	"github.com/keelstate/keelstate/jepsen/nemesis"
 	"github.com/keelstate/keelstate/jepsen/report"
+	"github.com/keelstate/keelstate/jepsen/workload"
 )
 
 // run is a run in progress.
@@ -142,6 +143,7 @@ func (r *run) chooseFaults() error {
 	r.env = nemesis.NewEnv(r.fleet, r.Seed)
 	r.clock = newClock(nemesis.NewHTTPClock(clockLimit))
 	r.env.Clock = r.clock
+	r.env.OneWrongClock = slices.Contains(r.Workloads, workload.TTL)
 	r.env.StoreLacks = r.storeLacks()
 	// A node that is paused or hangs, too, does not hold the schedule up for long.
 	r.env.StopLimit = 15 * time.Second

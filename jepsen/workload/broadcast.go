@@ -30,10 +30,14 @@ func newBroadcast(c Config) *broadcast {
 
 // Setup wants clients of NewClient: what is judged is partly the Go client's work.
 func (b *broadcast) Setup(ctx context.Context, clients []Client, rec *history.Recorder) error {
+	return b.setupOnProduct(ctx, clients, rec)
+}
+
+func (d *driver) setupOnProduct(ctx context.Context, clients []Client, rec *history.Recorder) error {
 	if slices.ContainsFunc(clients, func(c Client) bool { return c.product == nil }) {
-		return fmt.Errorf("the broadcast workload needs clients made by NewClient: %w", keel.ErrInvalid)
+		return fmt.Errorf("workload %s needs clients made by NewClient: %w", d.name, keel.ErrInvalid)
 	}
-	return b.driver.Setup(ctx, clients, rec)
+	return d.Setup(ctx, clients, rec)
 }
 
 func (b *broadcast) state(w *worker) *keel.Broadcast[int64, int64] {

@@ -83,7 +83,7 @@ func Catalogue(c Config) []Workload { return append(All(c), newBroadcast(c)) }
 
 // New returns the workload of a name, false if there is none.
 func New(name string, c Config) (Workload, bool) {
-	for _, w := range Catalogue(c) {
+	for _, w := range append(Catalogue(c), newExpiring(c)) {
 		if w.Name() == name {
 			return w, true
 		}
