@@ -20,16 +20,20 @@ func (h *Header) Expiring() []*state.Declaration {
 
 // Observe has met called for each value with a timestamp that Read and ReadMany use
 // or hide from now on; see state.Unexpired.
-func (v *ReadView) Observe(met func(id engine.FamilyID, key []byte, timestamp uint64)) { v.met = met }
+func (v *ReadView) Observe(met func(id engine.FamilyID, key []byte, timestamp uint64)) {
+	v.observed = v.without((*state.Declaration).Hidden)
+	v.observed.Met = met
+}
 
 // visible is the view as a read of state d sees it.
 func (v *ReadView) visible(d *state.Declaration) engine.Reader {
 	if !d.TTL.Used() {
 		return v.view
 	}
-	u := v.without((*state.Declaration).Hidden)
-	u.Met = v.met
-	return u
+	if v.observed != nil {
+		return v.observed
+	}
+	return v.without((*state.Declaration).Hidden)
 }
 
 // live is the view without expired values, which is the same on all replicas.

@@ -180,13 +180,13 @@ func durableIndex(store engine.Store) (uint64, error) {
 // the store that it reads stays open.
 type ReadView struct {
 	*Header
-	machine *Machine
-	view    engine.View
-	layout  state.Layout
-	close   sync.Once
-	ref     *storeRef
-	among   *viewGeneration
-	met     func(engine.FamilyID, []byte, uint64)
+	machine  *Machine
+	view     engine.View
+	layout   state.Layout
+	close    sync.Once
+	ref      *storeRef
+	among    *viewGeneration
+	observed *state.Unexpired // see Observe
 }
 
 // notServing is what a reader gets from a machine that stopped for the reason
