@@ -90,12 +90,8 @@ func readAccumulators[T any](ctx context.Context, key any, cells []*Value[T]) ([
 		if read[i].Item, err = itemOf(cells[i].codec, a, read[i].Token); err != nil {
 			return nil, err
 		}
-		if len(a.GetElements()) > 0 {
-			ms, err := decodeValue(Int64, a.GetElements()[0])
-			if err != nil {
-				return nil, err
-			}
-			read[i].eventTime = time.UnixMilli(ms)
+		if a.EventTimeMs != nil {
+			read[i].eventTime = time.UnixMilli(int64(a.GetEventTimeMs()))
 		}
 	}
 	return read, nil

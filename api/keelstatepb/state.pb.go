@@ -159,8 +159,6 @@ const (
 	QueryKind_QUERY_KIND_CONTAINS    QueryKind = 2
 	QueryKind_QUERY_KIND_IS_EMPTY    QueryKind = 3
 	QueryKind_QUERY_KIND_PAGE        QueryKind = 4
-	// With the function "client" and a TTL in event time, the answer's only element is
-	// the accumulator's event time in ms, as an int64.
 	QueryKind_QUERY_KIND_ACCUMULATOR QueryKind = 5
 )
 
@@ -1044,15 +1042,18 @@ func (x *Query) GetKeysOnly() bool {
 }
 
 type Answer struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Found         bool                   `protobuf:"varint,1,opt,name=found,proto3" json:"found,omitempty"`
-	Null          bool                   `protobuf:"varint,2,opt,name=null,proto3" json:"null,omitempty"`
-	Value         []byte                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
-	Version       uint64                 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`
-	Elements      [][]byte               `protobuf:"bytes,5,rep,name=elements,proto3" json:"elements,omitempty"`
-	Entries       []*MapEntry            `protobuf:"bytes,6,rep,name=entries,proto3" json:"entries,omitempty"`
-	Next          []byte                 `protobuf:"bytes,7,opt,name=next,proto3" json:"next,omitempty"`   // continues the page; empty at the end
-	Error         *ErrorDetail           `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"` // of this query alone
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Found    bool                   `protobuf:"varint,1,opt,name=found,proto3" json:"found,omitempty"`
+	Null     bool                   `protobuf:"varint,2,opt,name=null,proto3" json:"null,omitempty"`
+	Value    []byte                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
+	Version  uint64                 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`
+	Elements [][]byte               `protobuf:"bytes,5,rep,name=elements,proto3" json:"elements,omitempty"`
+	Entries  []*MapEntry            `protobuf:"bytes,6,rep,name=entries,proto3" json:"entries,omitempty"`
+	Next     []byte                 `protobuf:"bytes,7,opt,name=next,proto3" json:"next,omitempty"`   // continues the page; empty at the end
+	Error    *ErrorDetail           `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"` // of this query alone
+	// ACCUMULATOR with a TTL in event time. A client that merges accumulators needs it
+	// so that it does not shorten their life.
+	EventTimeMs   *uint64 `protobuf:"varint,9,opt,name=event_time_ms,json=eventTimeMs,proto3,oneof" json:"event_time_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1141,6 +1142,13 @@ func (x *Answer) GetError() *ErrorDetail {
 		return x.Error
 	}
 	return nil
+}
+
+func (x *Answer) GetEventTimeMs() uint64 {
+	if x != nil && x.EventTimeMs != nil {
+		return *x.EventTimeMs
+	}
+	return 0
 }
 
 type ReadRequest struct {
@@ -1756,7 +1764,7 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\x05limit\x18\a \x01(\rR\x05limit\x12\x1d\n" +
 	"\n" +
 	"page_bytes\x18\b \x01(\rR\tpageBytes\x12\x1b\n" +
-	"\tkeys_only\x18\t \x01(\bR\bkeysOnly\"\xf5\x01\n" +
+	"\tkeys_only\x18\t \x01(\bR\bkeysOnly\"\xb0\x02\n" +
 	"\x06Answer\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12\x12\n" +
 	"\x04null\x18\x02 \x01(\bR\x04null\x12\x14\n" +
@@ -1765,7 +1773,9 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\belements\x18\x05 \x03(\fR\belements\x120\n" +
 	"\aentries\x18\x06 \x03(\v2\x16.keelstate.v1.MapEntryR\aentries\x12\x12\n" +
 	"\x04next\x18\a \x01(\fR\x04next\x12/\n" +
-	"\x05error\x18\b \x01(\v2\x19.keelstate.v1.ErrorDetailR\x05error\"\x86\x02\n" +
+	"\x05error\x18\b \x01(\v2\x19.keelstate.v1.ErrorDetailR\x05error\x12'\n" +
+	"\revent_time_ms\x18\t \x01(\x04H\x00R\veventTimeMs\x88\x01\x01B\x10\n" +
+	"\x0e_event_time_ms\"\x86\x02\n" +
 	"\vReadRequest\x12\x10\n" +
 	"\x03tag\x18\x01 \x01(\x04R\x03tag\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\x04R\x05shard\x12\x14\n" +
@@ -1947,6 +1957,7 @@ func file_keelstate_v1_state_proto_init() {
 	}
 	file_keelstate_v1_common_proto_init()
 	file_keelstate_v1_state_proto_msgTypes[2].OneofWrappers = []any{}
+	file_keelstate_v1_state_proto_msgTypes[10].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -245,6 +245,10 @@ func clampInt(n uint32) int { return int(min(n, math.MaxInt32)) }
 // less.
 func wireAnswer(a *state.Answer) (*keelstatepb.Answer, int) {
 	out := &keelstatepb.Answer{Found: a.Found, Null: a.Null, Value: a.Value, Version: a.Version, Elements: a.Elements, Next: a.Next}
+	if a.Timestamp != 0 {
+		ms := a.Timestamp - 1
+		out.EventTimeMs = &ms
+	}
 	size := 48 + len(a.Value) + len(a.Next)
 	for _, e := range a.Elements {
 		size += 8 + len(e)

@@ -50,11 +50,3 @@ func replaceAccumulator(tx *engine.Txn, d *Declaration, cell, acc []byte, st Sta
 	}
 	return putAccumulator(tx, d, cell, foldedHeader(header(d, st, 0), from), acc)
 }
-
-// withEventTime adds an accumulator's event time to the answer, as its only element.
-// A client needs it so that a merge does not shorten the life of its sources.
-func withEventTime(a Answer, s stored) (Answer, error) {
-	ms, err := keygroup.Encode(keygroup.Int64, int64(s.timestamp-1))
-	a.Value, a.Elements = s.payload, [][]byte{ms}
-	return a, err
-}

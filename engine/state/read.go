@@ -59,8 +59,8 @@ func answerPoint(d *Declaration, q *Query, raw []byte) (Answer, error) {
 	case q.Kind == QueryIsEmpty:
 		return Answer{Found: true}, nil
 	case q.Kind == QueryContains || s.null:
-	case q.Kind == QueryAccumulator && d.Function == ClientFunction && d.TTL.EventTime && s.timestamp != 0:
-		return withEventTime(a, s)
+	case q.Kind == QueryAccumulator && d.TTL.EventTime:
+		a.Value, a.Timestamp = s.payload, s.timestamp
 	case q.Kind == QueryGet && (d.Kind == KindReducing || d.Kind == KindAggregating):
 		f, err := functionOf(d)
 		if err != nil {

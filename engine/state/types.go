@@ -176,6 +176,8 @@ type Answer struct {
 	Entries  []Entry
 	// Next continues the page; nil at the end.
 	Next []byte
+	// Timestamp is the event time plus 1, for QueryAccumulator with a TTL in event time.
+	Timestamp uint64
 }
 
 // ScanQuery lists keys, or all entries, of a state over a range of key groups,
