@@ -34,19 +34,19 @@ func (b *broadcast) Setup(ctx context.Context, clients []Client, rec *history.Re
 }
 
 func (d *driver) setupOnProduct(ctx context.Context, clients []Client, rec *history.Recorder) error {
-	if slices.ContainsFunc(clients, func(c Client) bool { return c.product == nil }) {
+	if slices.ContainsFunc(clients, func(c Client) bool { return c.product() == nil }) {
 		return fmt.Errorf("workload %s needs clients made by NewClient: %w", d.name, keel.ErrInvalid)
 	}
 	return d.Setup(ctx, clients, rec)
 }
 
 func (b *broadcast) state(w *worker) *keel.Broadcast[int64, int64] {
-	return keel.NewBroadcast(w.client.product, b.keys.prefix, keel.Int64, keel.Int64)
+	return keel.NewBroadcast(w.client.product(), b.keys.prefix, keel.Int64, keel.Int64)
 }
 
 // op has the number of the worker's client as its first argument.
 func (b *broadcast) op(w *worker, f string, level history.Level, args ...int64) history.Op {
-	client := slices.IndexFunc(b.clients, func(c Client) bool { return c.product == w.client.product })
+	client := slices.IndexFunc(b.clients, func(c Client) bool { return c.product() == w.client.product() })
 	return history.Op{Process: w.process, Workload: b.name, F: f, Key: b.keys.prefix, Level: level, Arg: append([]int64{int64(client)}, args...)}
 }
 

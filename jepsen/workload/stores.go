@@ -74,8 +74,6 @@ type Client struct {
 	Sessions  Sessions
 	// Batches is nil where there are none.
 	Batches Batches
-	// product is set by NewClient.
-	product *keel.Client
 }
 
 // Keyspace is where the workloads' states are.
@@ -104,7 +102,7 @@ func NewClient(ctx context.Context, c *keel.Client) (Client, error) {
 	return Client{
 		Registers: registers{value}, Counters: counters{sum}, Lists: lists{c, list},
 		Maps: maps{entries}, Banks: banks{c, accounts}, Sessions: sessions{c, numbers},
-		Batches: batches{c, value, sum, lists{c, list}, entries}, product: c,
+		Batches: batches{c, value, sum, lists{c, list}, entries},
 	}, nil
 }
 
@@ -116,4 +114,10 @@ func declare[T any](d *declarer, f func() (T, error)) (t T) {
 		t, d.err = f()
 	}
 	return t
+}
+
+// product is the Go client behind stores made by NewClient, and nil for others.
+func (c Client) product() *keel.Client {
+	s, _ := c.Lists.(lists)
+	return s.client
 }

@@ -43,12 +43,12 @@ func (e *expiring) Setup(ctx context.Context, clients []Client, rec *history.Rec
 	}
 	e.sums, e.marks = map[*keel.Client]*keel.Reducing[int64]{}, map[*keel.Client]*keel.Reducing[int64]{}
 	for _, c := range clients {
-		k := c.product.Keyspace(Keyspace, keel.String.Type())
-		if e.marks[c.product], err = keel.DeclareReducing(ctx, k, "ttl-marks", "sum", keel.Int64); err != nil {
+		k := c.product().Keyspace(Keyspace, keel.String.Type())
+		if e.marks[c.product()], err = keel.DeclareReducing(ctx, k, "ttl-marks", "sum", keel.Int64); err != nil {
 			return err
 		}
 		k = k.WithTTL(keel.TTL{Duration: timeToLive, CompactionPeriod: time.Second})
-		if e.sums[c.product], err = keel.DeclareReducing(ctx, k, "ttl", "sum", keel.Int64); err != nil {
+		if e.sums[c.product()], err = keel.DeclareReducing(ctx, k, "ttl", "sum", keel.Int64); err != nil {
 			return err
 		}
 	}
@@ -58,7 +58,7 @@ func (e *expiring) Setup(ctx context.Context, clients []Client, rec *history.Rec
 // Run works until ctx ends.
 func (e *expiring) Run(ctx context.Context, n int) {
 	e.loop(ctx, n, func(w *worker) {
-		c, slot := w.client.product, w.rng.IntN(len(e.adds))
+		c, slot := w.client.product(), w.rng.IntN(len(e.adds))
 		op := history.Op{F: []string{"add", "mark", "read", "read"}[w.rng.IntN(4)]}
 		number := e.adds[slot].Load()
 		if op.F == "add" {
