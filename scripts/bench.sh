@@ -5,6 +5,7 @@
 #   log      the bare Raft log: 1, 4 and 16 groups on each log store
 #   writes   single writes and batches on three nodes, and the nodes' memory
 #   reads    linearizable reads and multi-gets on three nodes
+#   baseline writes and reads against the first release; only when named
 #   ttl      writes with and without a TTL on three nodes
 #   ttldisk  disk use of one store after 10 million writes with a TTL
 #   broadcast  time until a broadcast write reaches all nodes and 1,000 watchers
@@ -21,7 +22,7 @@
 # Results are printed and kept in .bench/: results.jsonl, engine.txt, log.txt.
 #
 # Variables: SHARDS (4), CLIENTS (1,64,256), MODES (client,grpc), SECONDS_EACH
-# (5) of each measurement, ROUNDS (5) of resume, FILL_BYTES (1 GiB), NODE_MEMORY
+# (5) of each measurement, ROUNDS (5) of resume and baseline, FILL_BYTES (1 GiB), NODE_MEMORY
 # (1GiB), LIMIT_SECONDS (1200) for everything but checkpoints, CHECKPOINT_SECONDS
 # (3000), CHECKPOINT_FLAGS (of `ksbench checkpoints`), KEELSTATE_PPROF=true for
 # profiles.
@@ -180,6 +181,29 @@ run_reads() {
     memory
 }
 
+# run_baseline alternates between new clusters of both builds, each with its own client.
+run_baseline() {
+    [ "$linked" = debian ] || fail "the first release is built with Debian's RocksDB; add ROCKSDB=debian"
+    build/baseline.sh
+    (cd .deps/baseline && CGO_ENABLED=0 go build -buildvcs=false -trimpath -o .bench/ksbench ./bench/ksbench)
+    part baseline "calls per second of this build divided by those of the first release, $rounds rounds"
+    local round tree node_binary order=(.deps/baseline .)
+    : >.bench/baseline.txt
+    for round in $(seq "$rounds"); do
+        for tree in "${order[@]}"; do
+            # shellcheck disable=SC2034 # start_node reads it
+            node_binary=$tree/bin/keelstate-node cluster_is_up=""
+            fresh
+            bounded "$tree/.bench/ksbench" load --endpoints "$endpoints" --pids "$(pids)" --modes client --works write,batch,read \
+                --clients "$clients" --time "${seconds}s" --warmup 300ms | sed -n "s|^client|$round $tree|p" | tee -a .bench/baseline.txt
+        done
+        order=("${order[1]}" "${order[0]}")
+    done
+    cluster_is_up=""
+    awk '{ run = "Benchmark/" $3 "/clients=" $4 " " $1; if ($2 == ".") now[run] = $5; else was[run] = $5 }
+        END { for (run in now) print run, 100 * now[run] / was[run], "%" }' .bench/baseline.txt | sort | medians % baseline
+}
+
 run_ttl() {
     fresh
     part ttl "three nodes, $shards shards, 64 clients, single writes and batches of 100"
@@ -243,7 +267,7 @@ run_checkpoints() {
 parts=("$@")
 [ "${#parts[@]}" -gt 0 ] || parts=(engine log writes reads ttl ttldisk broadcast resume restart checkpoints)
 for p in "${parts[@]}"; do
-    case $p in engine | log | writes | reads | ttl | ttldisk | broadcast | resume | restart | checkpoints | checkpoint | modes | rollback | restore | catchup) ;; *) usage ;; esac
+    case $p in engine | log | writes | reads | baseline | ttl | ttldisk | broadcast | resume | restart | checkpoints | checkpoint | modes | rollback | restore | catchup) ;; *) usage ;; esac
 done
 
 needs_nodes=""
