@@ -24,6 +24,12 @@ func ResolveName(ctx context.Context, store objectstore.Store, storeURI, name st
 	}
 	key, err = ParseName(names[0])
 	first, _, _ := strings.Cut(names[0], "/")
+	if cluster, number, ok := ParseMetadataKey(key); ok && store != nil && isClusterID(first) && key != metadataIn(names[0]) {
+		// CLUSTER/NUMBER: checkpoints and savepoints share one sequence of numbers.
+		if _, statErr := store.Stat(ctx, SavepointKey(cluster, number)); statErr == nil {
+			return SavepointKey(cluster, number), nil
+		}
+	}
 	if store == nil || len(names) == 1 && err == nil && (key == metadataIn(names[0]) || isClusterID(first)) {
 		return key, err
 	}

@@ -30,3 +30,14 @@ func TestSavepointIsFoundInAnyOrdinaryFolder(t *testing.T) {
 		}
 	}
 }
+
+func TestSavepointIsFoundByItsNumber(t *testing.T) {
+	s, content := openStore(t), sampleContent()
+	key := storeSavepoint(t, s, content.write(t), content.whole(), 7)
+	cluster, _, _, _ := snapshot.ParseSavepointKey(key)
+	for name, want := range map[string]string{"/7": key, "/8": snapshot.MetadataKey(cluster, 8)} {
+		if got, err := snapshot.ResolveName(testCtx(t), s, "file:///store", string(cluster)+name); got != want || err != nil {
+			t.Errorf("%s: got %q, %v; want %q", name, got, err, want)
+		}
+	}
+}
