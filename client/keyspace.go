@@ -118,7 +118,7 @@ func (c *Client) Declare(ctx context.Context, d Declaration) (got Declaration, c
 		return err
 	})
 	if err != nil {
-		return d, false, err
+		return d, false, explainOldNode(d, err)
 	}
 	c.sawRevision(resp.GetRevision())
 	got, err = declarationOf(resp.GetDeclaration())

@@ -1,6 +1,7 @@
 package keel
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
@@ -58,6 +59,15 @@ func (t *TTL) validate() error {
 		return invalid("ttl.incremental_cleanup", "use 0 for none, or a number of entries per access")
 	}
 	return nil
+}
+
+// explainOldNode adds the remedy when a node of the first release refuses a TTL.
+func explainOldNode(d Declaration, err error) error {
+	if d.TTL == nil || !errors.Is(err, ErrUnsupported) || asError(err).Field != "declaration.ttl_ms" {
+		return err
+	}
+	return NewError(ErrPrecondition, OutcomeNotApplied, "cluster_version",
+		"TTL needs cluster version 2; upgrade every node, then run: keelctl cluster upgrade finalize")
 }
 
 func (t *TTL) toWire() (ms uint64, options *keelstatepb.TtlOptions) {

@@ -103,7 +103,7 @@ func Changed(have, want Config) (Config, error) {
 	}
 	if have.Used() && want.EventTime != have.EventTime { // TL2
 		return have, &base.Error{Cause: base.ErrConflict, Field: "ttl_options.event_time", Ordinal: -1, Hint: fmt.Sprintf(
-			"the stored timestamps are in %s time; keep that, or declare a state with another name", have.domain())}
+			"the stored timestamps are in %s time; keep that (--ttl-time %[1]s), or declare a state with another name", have.domain())}
 	}
 	want.Version = max(have.Version, 1) + 1
 	return want, nil
