@@ -70,6 +70,9 @@ func (n *Node) boot() error {
 	if err := n.openLog(); err != nil {
 		return err
 	}
+	if err := n.markRecovering(history); err != nil {
+		return err
+	}
 	seal, id := n.log.Seal(), n.Identity()
 	if history.Head().LogSequence == ancestry.Unknown && holdsGroups(n.log) {
 		// Removing the file from an old image must not make its log acceptable.

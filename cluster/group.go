@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/keelstate/keelstate/cluster/internal/ancestry"
 	"github.com/keelstate/keelstate/cluster/raftlog"
 	"github.com/keelstate/keelstate/cluster/transport"
 	"github.com/keelstate/keelstate/internal/base"
@@ -26,6 +27,7 @@ import (
 // confirmation of linearizable reads. The system group and the shard replicas
 // build on it.
 type group struct {
+	peers   *ancestry.Book
 	id      base.GroupID
 	replica base.ReplicaID
 	opts    *Options
@@ -161,7 +163,7 @@ func (g *group) start(t *transport.Transport, h groupHooks, bootstrap *raft.Conf
 	}
 	g.wire, g.changed, g.applied, g.stopped = wire, h.changed, h.applied, h.stopped
 	g.ended, g.end = context.WithCancel(context.Background())
-	r, err := newRaft(conf, h.fsm, snapshotLogs{quietLogs{logs, g}, h.snaps}, quietTerms{g.guard, g}, h.snaps, wire)
+	r, err := newRaft(conf, h.fsm, snapshotLogs{quietLogs{logs, g}, h.snaps}, quietTerms{g.guard, g}, h.snaps, g.raftTransport(wire))
 	if err != nil {
 		g.end()
 		return errors.Join(fmt.Errorf("starting raft of group %s: %w", g.id, err), wire.Close())

@@ -2,20 +2,14 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"path/filepath"
-	"time"
 
 	"github.com/keelstate/keelstate/broadcast"
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster/internal/ancestry"
 	"github.com/keelstate/keelstate/internal/base"
-	"github.com/keelstate/keelstate/internal/vfs"
 )
-
-// The two ways in which an operator brings a refused data directory back.
 
 // AllowRejoin lets the next refused process of a node discard its replicas and be
 // rebuilt from its peers. It returns the shards concerned. The node must be down, and
@@ -161,26 +155,4 @@ func (n *Node) finishRejoin() error {
 	}
 	n.poke()
 	return err
-}
-
-// AcceptDataLoss makes the cluster accept a stopped node's data directory as it is,
-// although it is an old copy or its log was cut. Acknowledged writes may be lost.
-// The directory cannot know which epochs came after it, so its new one is the time.
-func AcceptDataLoss(dir string, now time.Time) (err error) {
-	id, err := ReadIdentity(dir)
-	if err != nil {
-		return err
-	}
-	lock, err := vfs.OS.Lock(filepath.Join(dir, "LOCK"))
-	if err != nil {
-		return fmt.Errorf("%s is in use; stop its node first: %w", dir, err)
-	}
-	defer func() { err = errors.Join(err, lock.Close()) }()
-	r, err := ancestry.Load(vfs.OS, dir)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, base.ErrCorrupt) {
-		return err
-	}
-	epoch := max(r.Own.Epoch+1, id.History.Epoch+1, uint64(max(now.UnixMilli(), 0)))
-	r.Own, r.Log, r.Starts = ancestry.History{Epoch: epoch}, "", 0
-	return ancestry.Save(vfs.OS, dir, r)
 }

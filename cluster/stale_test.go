@@ -310,12 +310,8 @@ func TestCopiesOfAllNodes(t *testing.T) {
 		}
 	}
 	startAll := func(k *kit) {
-		for _, i := range []int{2, 1, 0} {
+		for i := range 3 {
 			k.Start(i)
-			if i == 1 {
-				k.Leader(1) // the newest copy is in the first quorum
-				k.Leader(base.SystemGroup)
-			}
 		}
 		k.waitHealthy()
 		k.wantValue("first")

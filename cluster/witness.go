@@ -258,7 +258,7 @@ func (w *witness) evidence(from base.NodeID, in introduction) error {
 func (n *Node) staleError(cause string) error {
 	return &base.Error{Cause: ErrStaleDirectory, Field: "data-dir", Ordinal: -1, Hint: fmt.Sprintf(
 		"%s, so using it could lose acknowledged writes; start the node on its current directory, or, if that is gone, "+
-			"run `keelctl node rejoin %s` against the other nodes and start this one again, which rebuilds it from its peers", cause, n.opts.NodeID)}
+			"run `keelctl node rejoin %s` against the other nodes (once is enough) and start this one again, which rebuilds it from its peers", cause, n.opts.NodeID)}
 }
 
 func (n *Node) cloneError(cause string) error {

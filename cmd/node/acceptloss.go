@@ -7,10 +7,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelstate/keelstate/cluster"
+	"github.com/keelstate/keelstate/internal/base"
 )
 
 func newAcceptDataLossCommand() *cobra.Command {
 	var dir string
+	var without []string
 	c := &cobra.Command{
 		Use:   "accept-data-loss --data-dir DIR",
 		Short: "Make the cluster accept an old copy of a data directory as it is",
@@ -19,21 +21,28 @@ when all nodes are restored from copies taken at different times. Acknowledged w
 that the copies lack are lost. While a majority is left, use keelctl node rejoin, which
 loses nothing; with a recent checkpoint, prefer keelctl cluster init --restore.
 
-Stop all nodes and run this on each directory. Start the node with the newest copy
-first, then the others one at a time, and compare the replicas with keelctl shard hash.`,
+Stop all nodes, run this on each directory, and start all nodes in any order. Each shard
+waits for all of its copies and continues from the newest. Name nodes that have no usable
+copy with --without, on every directory; they can return through keelctl node rejoin.`,
 		Example: "  keelstate-node accept-data-loss --data-dir /var/lib/keelstate",
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if dir == "" {
 				return usagef("--data-dir: name the directory of a stopped node")
 			}
-			if err := cluster.AcceptDataLoss(dir, time.Now()); err != nil {
+			var excluded []base.NodeID
+			for _, id := range without {
+				excluded = append(excluded, base.NodeID(id))
+			}
+			if err := cluster.AcceptDataLoss(dir, time.Now(), excluded...); err != nil {
 				return err
 			}
-			_, err := fmt.Fprintf(cmd.OutOrStdout(), "%q is accepted at its next start; all other copies of it are refused from then on\n", dir)
+			_, err := fmt.Fprintf(cmd.OutOrStdout(), "%q is accepted at its next start; all other copies of it are refused from then on\n"+
+				"now do the same for the other nodes and start all of them: shards wait for every copy\n", dir)
 			return err
 		},
 	}
 	c.Flags().StringVar(&dir, "data-dir", "", "data directory of a stopped node (required)")
+	c.Flags().StringSliceVar(&without, "without", nil, "nodes without a usable copy, which recovery does not wait for")
 	return c
 }

@@ -1,0 +1,152 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/keelstate/keelstate/cluster/internal/ancestry"
+	"github.com/keelstate/keelstate/cluster/transport"
+	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/vfs"
+)
+
+// Recovery from old copies. A majority of old copies could elect a leader that lacks
+// entries which a newer copy has applied, and the replicas would differ for good. So a
+// replica from a copy stands for election only if every voter finds its log up to date.
+
+const (
+	// recoveringKey is 1 in a group's stable store until a leader has replicated to it.
+	recoveringKey = "Recovering"
+	// excludedEpoch is above every epoch that comes from a clock. A peer that is
+	// remembered with it is refused until it rejoins.
+	excludedEpoch = 1 << 52
+)
+
+// AcceptDataLoss makes the cluster accept a stopped node's data directory as it is,
+// although it is an old copy or its log was cut. Acknowledged writes may be lost.
+// Elections wait for all other nodes except those in without, which must rejoin.
+func AcceptDataLoss(dir string, now time.Time, without ...base.NodeID) (err error) {
+	id, err := ReadIdentity(dir)
+	if err != nil {
+		return err
+	}
+	lock, err := vfs.OS.Lock(filepath.Join(dir, "LOCK"))
+	if err != nil {
+		return fmt.Errorf("%s is in use; stop its node first: %w", dir, err)
+	}
+	defer func() { err = errors.Join(err, lock.Close()) }()
+	r, err := ancestry.Load(vfs.OS, dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, base.ErrCorrupt) {
+		return err
+	}
+	known := r.Peers
+	// The directory cannot know which epochs came after it, so its new one is the time.
+	epoch := max(r.Own.Epoch+1, id.History.Epoch+1, uint64(max(now.UnixMilli(), 0)))
+	r.Own, r.Log, r.Starts, r.Peers = ancestry.History{Epoch: epoch}, "", 0, map[base.NodeID]ancestry.History{}
+	for peer, h := range known {
+		if excluded(h) { // by an earlier call, which this one replaces
+			h = ancestry.History{}
+		}
+		r.Peers[peer] = h
+	}
+	for _, peer := range without {
+		if _, ok := known[peer]; peer == id.Node || peer == "" || !ok && len(known) > 0 {
+			return base.Invalid("without", fmt.Sprintf("%q is not a peer of node %s; name the nodes that have no usable copy", peer, id.Node))
+		}
+		// Rounded up, so that all nodes record the same epoch and one rejoin passes it.
+		r.Peers[peer] = ancestry.History{Epoch: (max(known[peer].Epoch, 1) + excludedEpoch - 1) / excludedEpoch * excludedEpoch}
+	}
+	return ancestry.Save(vfs.OS, dir, r)
+}
+
+func excluded(h ancestry.History) bool { return h.Epoch >= excludedEpoch && len(h.Boots) == 0 }
+
+// markRecovering marks all replicas at the first start after AcceptDataLoss. After a
+// rejoin, which also begins an epoch, the log has none.
+func (n *Node) markRecovering(h ancestry.History) error {
+	if h.Epoch == 0 || len(h.Boots) > 0 {
+		return nil
+	}
+	for _, st := range n.log.Groups() {
+		if st.Tombstoned || st.ID == bootGroup {
+			continue
+		}
+		if err := n.log.Group(st.ID).SetUint64([]byte(recoveringKey), 1); err != nil {
+			return fmt.Errorf("marking %s as recovering: %w", st.ID, err)
+		}
+	}
+	return nil
+}
+
+// unanimous is the transport of a recovering replica.
+type unanimous struct {
+	*transport.Group
+	g         *group
+	recovered atomic.Bool
+	warned    moment
+}
+
+// raftTransport returns wire, made unanimous if the replica is recovering.
+func (g *group) raftTransport(wire *transport.Group) raft.Transport {
+	if marked, err := g.log.GetUint64([]byte(recoveringKey)); err != nil || marked == 0 {
+		return wire
+	}
+	u := &unanimous{Group: wire, g: g}
+	g.spawn(u.awaitLeader)
+	return u
+}
+
+// RequestPreVote counts a pre-vote as granted only if all other voters grant theirs.
+func (u *unanimous) RequestPreVote(id raft.ServerID, target raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	if err := u.Group.RequestPreVote(id, target, req, resp); err != nil || !resp.Granted || u.recovered.Load() {
+		return err
+	}
+	resp.Granted = false
+	if u.g.startedRaft() == nil {
+		return nil
+	}
+	voters, _, err := u.g.voters()
+	resp.Granted = err == nil && !slices.ContainsFunc(voters, func(s raft.Server) bool { return s.ID != id && u.objects(s, req) })
+	return err
+}
+
+func (u *unanimous) objects(s raft.Server, req *raft.RequestPreVoteRequest) bool {
+	if s.ID == raft.ServerID(u.g.replica) || excluded(u.g.peers.Peer(base.NodeID(s.Address))) {
+		return false
+	}
+	var resp raft.RequestPreVoteResponse
+	err := u.Group.RequestPreVote(s.ID, s.Address, req, &resp)
+	if age, ever := u.warned.age(time.Now()); err != nil && (!ever || age > time.Minute) {
+		u.warned.set(time.Now())
+		u.g.logger.Warn("recovery from copies waits for a node whose copy may be newer; start it, "+
+			"or stop all nodes and repeat accept-data-loss with --without", "peer", string(s.Address), "error", err)
+	}
+	return err != nil || !resp.Granted
+}
+
+// awaitLeader ends the recovery once the replica holds an entry of a leader's own term,
+// and so everything that the leader was elected with.
+func (u *unanimous) awaitLeader() {
+	g := u.g
+	tick := time.NewTicker(g.opts.ElectionTimeout / 10)
+	defer tick.Stop()
+	for !u.recovered.Load() {
+		select {
+		case <-g.ctx.Done():
+			return
+		case <-tick.C:
+		}
+		if r := g.startedRaft(); r != nil && g.leaderNode() != "" {
+			s := r.Stats()
+			current := s["term"] == s["last_log_term"] || s["term"] == s["last_snapshot_term"]
+			u.recovered.Store(current && g.log.SetUint64([]byte(recoveringKey), 0) == nil)
+		}
+	}
+}
