@@ -140,6 +140,11 @@ func runChaos(ctx context.Context, r *runner) tally {
 	if pkgs, err = r.withTests(ctx, pkgs, "TestCrash", "TestKill"); err != nil {
 		return failure("chaos", "finding chaos tests", err.Error())
 	}
+	if r.opts.long {
+		if err := os.Setenv("KEELSTATE_LONG", "1"); err != nil {
+			return failure("chaos", "selecting the long schedules", err.Error())
+		}
+	}
 	// One package at a time: each has a cluster of its own, and a starved one
 	// shows what no user would see.
 	t.add(r.goTest(ctx, "chaos", pkgs, "-count=1", "-p", "1", "-run", crashTests))
