@@ -159,7 +159,7 @@ func applyAdd(tx *engine.Txn, d *Declaration, cell []byte, elements [][]byte, st
 		}
 		return nil
 	}
-	from, acc, err := getAccumulator(d.Live(tx, st.ClockMs), d, cell)
+	from, acc, err := getAccumulator(tx, d, cell, st.ClockMs)
 	if err != nil {
 		return err
 	}
@@ -169,10 +169,10 @@ func applyAdd(tx *engine.Txn, d *Declaration, cell []byte, elements [][]byte, st
 	return putAccumulator(tx, d, cell, foldedHeader(header(d, st, 0), from), acc)
 }
 
-// getAccumulator returns the accumulator under cell, nil if absent.
-func getAccumulator(r engine.Reader, d *Declaration, cell []byte) (engine.Header, []byte, error) {
+// getAccumulator returns the accumulator under cell, nil if absent or expired.
+func getAccumulator(r engine.Reader, d *Declaration, cell []byte, clockMs uint64) (engine.Header, []byte, error) {
 	raw, ok, err := r.Get(d.ID, cell)
-	if err != nil || !ok {
+	if err != nil || !ok || engine.Expired(raw, d.Horizon(clockMs)) {
 		return engine.Header{}, nil, err
 	}
 	h, acc, err := engine.ParseHeader(raw)
@@ -203,7 +203,7 @@ func (l Layout) mergeAccumulators(tx *engine.Txn, d *Declaration, target []byte,
 	h := header(d, st, 0)
 	for i, s := range m.Sources {
 		cell := l.cell(m.Group, m.Key, s)
-		from, acc, err := getAccumulator(d.Live(tx, st.ClockMs), d, cell)
+		from, acc, err := getAccumulator(tx, d, cell, st.ClockMs)
 		if err != nil {
 			return err
 		}
@@ -219,7 +219,7 @@ func (l Layout) mergeAccumulators(tx *engine.Txn, d *Declaration, target []byte,
 	if folded == nil {
 		return nil
 	}
-	from, acc, err := getAccumulator(d.Live(tx, st.ClockMs), d, target)
+	from, acc, err := getAccumulator(tx, d, target, st.ClockMs)
 	if err != nil {
 		return err
 	}

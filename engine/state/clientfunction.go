@@ -44,7 +44,7 @@ func checkOp(d *Declaration, op Op) error {
 
 // replaceAccumulator stores a client's accumulator with the timestamp of an add.
 func replaceAccumulator(tx *engine.Txn, d *Declaration, cell, acc []byte, st Stamp) error {
-	from, _, err := getAccumulator(d.Live(tx, st.ClockMs), d, cell)
+	from, _, err := getAccumulator(tx, d, cell, st.ClockMs)
 	if err != nil {
 		return err
 	}

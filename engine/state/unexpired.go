@@ -6,8 +6,8 @@ import (
 	"github.com/keelstate/keelstate/engine"
 )
 
-// Unexpired is a reader that hides expired values. Everything that reads a state
-// with a TTL goes through it, so no result depends on what compaction has removed.
+// Unexpired is a reader that hides expired values. What it returns does not depend
+// on what compaction has removed.
 type Unexpired struct {
 	Below engine.Reader
 	// Horizon returns the newest timestamp to hide, and false for a family without TTL.
