@@ -129,6 +129,7 @@ func (o *options) validate(rest []string) error {
 	if o.input == "-" && o.airports == "-" {
 		errs = append(errs, errors.New("--airports: only one file can come from standard input"))
 	}
+	errs = append(errs, o.checkOverwrite())
 	for _, e := range o.endpoints {
 		if e == "" {
 			errs = append(errs, errors.New("--endpoints: an entry is empty"))
