@@ -61,7 +61,8 @@ func (n *Node) saveBoots(r ancestry.Record) error {
 func (n *Node) boot() error {
 	boot, history := randomID(), n.witness.book.Saved().Own
 	err := n.askPeers()
-	if errors.Is(err, ErrStaleDirectory) {
+	rejoins := errors.Is(err, ErrStaleDirectory)
+	if rejoins {
 		history, err = n.useRejoin(boot, err)
 	}
 	if err != nil {
@@ -82,6 +83,9 @@ func (n *Node) boot() error {
 	err = n.witness.book.Update(n.ctx, func(r *ancestry.Record) {
 		r.Own, r.Log, r.Addr = history, seal.Log, n.RaftAddr()
 		r.Starts, r.SystemGeneration = id.Boots, id.SystemGeneration
+		if rejoins {
+			r.Before = nil
+		}
 	})
 	if err != nil {
 		return err

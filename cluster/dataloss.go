@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -22,7 +23,8 @@ import (
 // replica from a copy stands for election only if every voter finds its log up to date.
 
 const (
-	// recoveringKey is 1 in a group's stable store until a leader has replicated to it.
+	// recoveringKey holds, in a group's stable store, the JSON list of the nodes that
+	// were left out, and null once a leader has replicated to this replica.
 	recoveringKey = "Recovering"
 	// excludedEpoch is above every epoch that comes from a clock. A peer that is
 	// remembered with it is refused until it rejoins.
@@ -47,6 +49,12 @@ func AcceptDataLoss(dir string, now time.Time, without ...base.NodeID) (err erro
 		return err
 	}
 	known := r.Peers
+	if r.Before == nil {
+		r.Before = known
+	}
+	if nodes := len(known) + 1; nodes > 1 && 2*len(without) >= nodes {
+		return base.Invalid("without", fmt.Sprintf("a majority of the %d nodes must remain; otherwise restore a checkpoint", nodes))
+	}
 	// The directory cannot know which epochs came after it, so its new one is the time.
 	epoch := max(r.Own.Epoch+1, id.History.Epoch+1, uint64(max(now.UnixMilli(), 0)))
 	r.Own, r.Log, r.Starts, r.Peers = ancestry.History{Epoch: epoch}, "", 0, map[base.NodeID]ancestry.History{}
@@ -68,17 +76,41 @@ func AcceptDataLoss(dir string, now time.Time, without ...base.NodeID) (err erro
 
 func excluded(h ancestry.History) bool { return h.Epoch >= excludedEpoch && len(h.Boots) == 0 }
 
+// refuseFork stops the recovery if two accepted directories remember runs of a third
+// node that exclude each other. Old copies then ran as a cluster of their own, and the
+// logs may hold different entries under one term and index, which Raft cannot notice.
+func (w *witness) refuseFork(from base.NodeID, in introduction) error {
+	for node, ours := range w.book.Saved().Before {
+		if theirs := in.Before[node]; !ours.Extends(theirs) && !theirs.Extends(ours) {
+			return &base.Error{Cause: ErrStaleDirectory, Field: "data-dir", Ordinal: -1, Hint: fmt.Sprintf(
+				"the directories of nodes %s and %s cannot be combined, because old copies ran as a cluster of their own; start again from "+
+					"copies that were never started, or repeat accept-data-loss with --without for the minority", w.node.opts.NodeID, from)}
+		}
+	}
+	return nil
+}
+
 // markRecovering marks all replicas at the first start after AcceptDataLoss. After a
 // rejoin, which also begins an epoch, the log has none.
 func (n *Node) markRecovering(h ancestry.History) error {
 	if h.Epoch == 0 || len(h.Boots) > 0 {
 		return nil
 	}
+	without := []base.NodeID{}
+	for peer, seen := range n.witness.book.Peers() {
+		if excluded(seen) {
+			without = append(without, peer)
+		}
+	}
+	mark, err := json.Marshal(without)
+	if err != nil {
+		return err
+	}
 	for _, st := range n.log.Groups() {
 		if st.Tombstoned || st.ID == bootGroup {
 			continue
 		}
-		if err := n.log.Group(st.ID).SetUint64([]byte(recoveringKey), 1); err != nil {
+		if err := n.log.Group(st.ID).Set([]byte(recoveringKey), mark); err != nil {
 			return fmt.Errorf("marking %s as recovering: %w", st.ID, err)
 		}
 	}
@@ -89,16 +121,17 @@ func (n *Node) markRecovering(h ancestry.History) error {
 type unanimous struct {
 	*transport.Group
 	g         *group
+	without   []base.NodeID
 	recovered atomic.Bool
 	warned    moment
 }
 
 // raftTransport returns wire, made unanimous if the replica is recovering.
 func (g *group) raftTransport(wire *transport.Group) raft.Transport {
-	if marked, err := g.log.GetUint64([]byte(recoveringKey)); err != nil || marked == 0 {
+	u := &unanimous{Group: wire, g: g}
+	if mark, err := g.log.Get([]byte(recoveringKey)); err != nil || json.Unmarshal(mark, &u.without) != nil || u.without == nil {
 		return wire
 	}
-	u := &unanimous{Group: wire, g: g}
 	g.spawn(u.awaitLeader)
 	return u
 }
@@ -118,7 +151,7 @@ func (u *unanimous) RequestPreVote(id raft.ServerID, target raft.ServerAddress, 
 }
 
 func (u *unanimous) objects(s raft.Server, req *raft.RequestPreVoteRequest) bool {
-	if s.ID == raft.ServerID(u.g.replica) || excluded(u.g.peers.Peer(base.NodeID(s.Address))) {
+	if s.ID == raft.ServerID(u.g.replica) || slices.Contains(u.without, base.NodeID(s.Address)) {
 		return false
 	}
 	var resp raft.RequestPreVoteResponse
@@ -146,7 +179,7 @@ func (u *unanimous) awaitLeader() {
 		if r := g.startedRaft(); r != nil && g.leaderNode() != "" {
 			s := r.Stats()
 			current := s["term"] == s["last_log_term"] || s["term"] == s["last_snapshot_term"]
-			u.recovered.Store(current && g.log.SetUint64([]byte(recoveringKey), 0) == nil)
+			u.recovered.Store(current && g.log.Set([]byte(recoveringKey), []byte("null")) == nil)
 		}
 	}
 }

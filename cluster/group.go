@@ -14,7 +14,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/keelstate/keelstate/cluster/internal/ancestry"
 	"github.com/keelstate/keelstate/cluster/raftlog"
 	"github.com/keelstate/keelstate/cluster/transport"
 	"github.com/keelstate/keelstate/internal/base"
@@ -27,7 +26,6 @@ import (
 // confirmation of linearizable reads. The system group and the shard replicas
 // build on it.
 type group struct {
-	peers   *ancestry.Book
 	id      base.GroupID
 	replica base.ReplicaID
 	opts    *Options

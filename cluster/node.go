@@ -447,7 +447,6 @@ func (n *Node) RaftAddr() string {
 
 // initGroup fills in what every group needs.
 func (n *Node) initGroup(g *group, id base.GroupID, replica base.ReplicaID, generation uint64) error {
-	g.peers = n.witness.book
 	if st, known := n.log.Group(id).State(); known && !st.Tombstoned && st.Generation < generation {
 		// An older generation that was replaced; the record of the new one was
 		// committed, so nothing of the old one counts any more.

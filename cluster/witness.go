@@ -26,6 +26,8 @@ type introduction struct {
 	History  ancestry.History `json:"history"`
 	// Seen is what the sender remembers of all other nodes, the receiver included.
 	Seen map[base.NodeID]ancestry.History `json:"seen,omitempty"`
+	// Before is that of the sender's ancestry.Record.
+	Before map[base.NodeID]ancestry.History `json:"before,omitempty"`
 
 	// Probe asks for the verdict on a directory that has not started yet. The
 	// receiver remembers nothing of it.
@@ -95,7 +97,8 @@ func newWitness(n *Node, r ancestry.Record) *witness {
 }
 
 func (w *witness) introduction() introduction {
-	return introduction{Versions: w.node.versions(), Addr: w.node.RaftAddr(), History: w.book.Saved().Own, Seen: w.book.Peers()}
+	saved := w.book.Saved()
+	return introduction{Versions: w.node.versions(), Addr: w.node.RaftAddr(), History: saved.Own, Seen: w.book.Peers(), Before: saved.Before}
 }
 
 // parseIntroduction reads a message; nil is that of a build without introductions.
@@ -237,6 +240,9 @@ func (w *witness) evidence(from base.NodeID, in introduction) error {
 	if !w.book.Saved().Own.Extends(in.Seen[n.opts.NodeID]) {
 		return n.staleError(fmt.Sprintf("node %s has seen a later state of node %s than %s holds", from, n.opts.NodeID, n.opts.DataDir))
 	}
+	if err := w.refuseFork(from, in); err != nil {
+		return err
+	}
 	if in.Verdict == wrongVersion {
 		return in.Verdict.err(n.opts.NodeID)
 	}
@@ -258,7 +264,8 @@ func (w *witness) evidence(from base.NodeID, in introduction) error {
 func (n *Node) staleError(cause string) error {
 	return &base.Error{Cause: ErrStaleDirectory, Field: "data-dir", Ordinal: -1, Hint: fmt.Sprintf(
 		"%s, so using it could lose acknowledged writes; start the node on its current directory, or, if that is gone, "+
-			"run `keelctl node rejoin %s` against the other nodes (once is enough) and start this one again, which rebuilds it from its peers", cause, n.opts.NodeID)}
+			"run `keelctl node rejoin %s` against the other nodes (once is enough) and start this one again, which rebuilds it from its peers; "+
+			"if a majority is refused, see `keelstate-node accept-data-loss --help`", cause, n.opts.NodeID)}
 }
 
 func (n *Node) cloneError(cause string) error {

@@ -57,7 +57,7 @@ func (w *witness) tick(ctx context.Context) error {
 		r.Own = r.Own.At(r.Own.Head().Tick+1, n.log.Seal().Sequence)
 		r.Addr, r.SystemGeneration = n.RaftAddr(), generation
 		if trim {
-			r.Own = r.Own.Trimmed()
+			r.Own, r.Before = r.Own.Trimmed(), nil
 		}
 	})
 }

@@ -38,7 +38,7 @@ copy with --without, on every directory; they can return through keelctl node re
 				return err
 			}
 			_, err := fmt.Fprintf(cmd.OutOrStdout(), "%q is accepted at its next start; all other copies of it are refused from then on\n"+
-				"now do the same for the other nodes and start all of them: shards wait for every copy\n", dir)
+				"now do the same for the other copies and start all of them; afterwards rejoin the nodes named by --without\n", dir)
 			return err
 		},
 	}

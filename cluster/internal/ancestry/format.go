@@ -36,6 +36,9 @@ type Record struct {
 	Addr string `json:"addr,omitempty"`
 	// Peers is the newest history seen of each other node.
 	Peers map[base.NodeID]History `json:"peers,omitempty"`
+	// Before is Peers as it was when an operator accepted this directory. It is kept
+	// until every peer has compared it with its own.
+	Before map[base.NodeID]History `json:"before,omitempty"`
 }
 
 type envelope struct {
