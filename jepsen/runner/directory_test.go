@@ -42,6 +42,7 @@ func TestCrashDirectoryMistakes(t *testing.T) {
 func eachFaultOnce(t *testing.T, o Options) {
 	ctx := t.Context()
 	o.Dir, o.Net, o.Disk, o.Keys = t.TempDir(), host.NetLoopback, host.DiskPlain, 8
+	o.Batch = 4 // a batch is concurrent, and the checker is exponential in the concurrent operations on a key
 	o.Note = nil
 	o.ensureDefaults()
 	r := &run{Options: o, start: time.Now(), hits: hits{}, report: &report.Run{}}
