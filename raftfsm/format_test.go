@@ -186,7 +186,7 @@ func describe(c *raftfsm.Command) string {
 		}
 	}
 	var none state.Declaration // optional fields are shown only when they are set
-	return strings.NewReplacer(fmt.Sprintf(" TTL:%+v", none.TTL), "", fmt.Sprintf(" Expiry:%+v", none.Expiry), "", " Timestamp:0", "").Replace(b.String())
+	return strings.NewReplacer(fmt.Sprintf(" TTL:%+v", none.TTL), "", fmt.Sprintf(" Expiry:%+v", none.Expiry), "", " Timestamp:0", "", " Schema:", "").Replace(b.String())
 }
 
 func TestEveryCommandHasOneEncoding(t *testing.T) {
