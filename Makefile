@@ -82,20 +82,24 @@ tools: deps ## install the test tools into .deps/bin, once (versitygw, golangci-
 
 build: node keelctl harness flights ## build bin/keelstate-node, keelctl, keelstate-jepsen and the examples
 
+# -trimpath compiles every package a second time, so test runs build without it.
+TRIMPATH ?= -trimpath
+check test test-long: export TRIMPATH :=
+
 # Every binary is rebuilt by Go, which knows best what is up to date.
 node: deps
 	@if [ -d cmd/node ]; then \
 	  echo "building bin/keelstate-node (RocksDB: $(rocksdb))"; \
-	  $(rocksdb_env) $(GO) build -trimpath -o bin/keelstate-node ./cmd/node; fi
+	  $(rocksdb_env) $(GO) build $(TRIMPATH) -o bin/keelstate-node ./cmd/node; fi
 keelctl: deps
 	@if [ -d cmd/keelctl ]; then \
-	  echo "building bin/keelctl"; CGO_ENABLED=0 $(GO) build -trimpath -o bin/keelctl ./cmd/keelctl; fi
+	  echo "building bin/keelctl"; CGO_ENABLED=0 $(GO) build $(TRIMPATH) -o bin/keelctl ./cmd/keelctl; fi
 flights: deps
 	@if [ -d examples/flights ]; then \
-	  echo "building bin/flights"; CGO_ENABLED=0 $(GO) build -trimpath -o bin/flights ./examples/flights; fi
+	  echo "building bin/flights"; CGO_ENABLED=0 $(GO) build $(TRIMPATH) -o bin/flights ./examples/flights; fi
 harness: deps
 	@if [ -d cmd/keelstate-jepsen ]; then \
-	  echo "building bin/keelstate-jepsen"; CGO_ENABLED=0 $(GO) build -trimpath -o bin/keelstate-jepsen ./cmd/keelstate-jepsen; fi
+	  echo "building bin/keelstate-jepsen"; CGO_ENABLED=0 $(GO) build $(TRIMPATH) -o bin/keelstate-jepsen ./cmd/keelstate-jepsen; fi
 
 rocksdb-release: deps ## build and cache RocksDB without assertions in .deps (about 9 minutes)
 	@JOBS=$(JOBS) build/rocksdb-release.sh
