@@ -23,7 +23,7 @@
 #
 # Variables: SHARDS (4), CLIENTS (1,64,256), MODES (client,grpc), SECONDS_EACH
 # (5) of each measurement, ROUNDS (5) of resume and baseline, FILL_BYTES (1 GiB), NODE_MEMORY
-# (1GiB), LIMIT_SECONDS (1200) for everything but checkpoints, CHECKPOINT_SECONDS
+# (1GiB), LIMIT_SECONDS (1500) for everything but checkpoints, CHECKPOINT_SECONDS
 # (3000), CHECKPOINT_FLAGS (of `ksbench checkpoints`), KEELSTATE_PPROF=true for
 # profiles.
 set -euo pipefail
@@ -35,7 +35,7 @@ modes=${MODES:-client,grpc}
 seconds=${SECONDS_EACH:-5}
 rounds=${ROUNDS:-5}
 fill_bytes=${FILL_BYTES:-$((1 << 30))}
-limit=${LIMIT_SECONDS:-1200}
+limit=${LIMIT_SECONDS:-1500}
 checkpoint_limit=${CHECKPOINT_SECONDS:-3000}
 export NODE_MEMORY=${NODE_MEMORY:-1GiB}
 linked=${ROCKSDB_BUILD:-debian}
