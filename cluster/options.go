@@ -81,6 +81,9 @@ type Options struct {
 	// CheckInterval is how often leaders, the log's size, and replicas are
 	// looked after. Default 1 s.
 	CheckInterval time.Duration
+	// SnapshotCheckInterval is how often a replica checks that the files of its newest
+	// snapshot exist. Default 10 times CheckInterval.
+	SnapshotCheckInterval time.Duration
 	// BalanceDelay is how long a leader that is not the preferred one waits
 	// before it hands over to a healthy preferred one. Default 10 s.
 	BalanceDelay time.Duration
@@ -159,6 +162,7 @@ func (o *Options) EnsureDefaults() {
 	def(&o.LogKeepBytes, uint64(failpoint.Int("cluster.log-keep-bytes", 16<<20)))
 	def(&o.LogHardBytes, 256<<20)
 	def(&o.CheckInterval, time.Second)
+	def(&o.SnapshotCheckInterval, 10*o.CheckInterval)
 	def(&o.BalanceDelay, 10*time.Second)
 	def(&o.CheckpointRetain, 3)
 	def(&o.CheckpointTimeout, 10*time.Minute)

@@ -143,7 +143,7 @@ func TestLostFilesAreRepairedAtStart(t *testing.T) {
 
 func TestLostSnapshotsOfRunningNodesAreReplaced(t *testing.T) {
 	t.Parallel()
-	k := newKit(t, testcluster.Options{})
+	k := newKit(t, testcluster.Options{Configure: func(_ int, o *cluster.Options) { o.SnapshotCheckInterval = 0 }}) // the default
 	f := k.follower()
 	k.Stop(f)
 	k.declare() // changes the metadata

@@ -79,14 +79,11 @@ func (g *group) snapshotLoss(snaps checkedSnapshots) (err error) {
 	return err
 }
 
-// snapshotCheckIntervals is the period of watchSnapshot, in check intervals.
-const snapshotCheckIntervals = 10
-
 // watchSnapshot replaces a lost snapshot of a running replica, which could
 // otherwise not bring a follower up to date. If a new snapshot does not help, it
 // calls giveUp, which may be nil.
 func (g *group) watchSnapshot(snaps checkedSnapshots, giveUp func(error)) {
-	tick := time.NewTicker(snapshotCheckIntervals * g.opts.CheckInterval)
+	tick := time.NewTicker(g.opts.SnapshotCheckInterval)
 	defer tick.Stop()
 	for {
 		select {

@@ -116,6 +116,7 @@ func (c *Cluster) TryStart(i int) error {
 		Driver: drv, Network: c.Net.Host(string(ID(i))), Logger: c.log,
 		OnFatal:         func(err error) { c.mu.Lock(); c.fatal[i] = err; c.mu.Unlock() },
 		ElectionTimeout: 150 * time.Millisecond, CheckInterval: 50 * time.Millisecond, BalanceDelay: time.Hour,
+		SnapshotCheckInterval: time.Hour, // a file that a test removes stays lost until something reads it
 	}
 	if c.opts.Configure != nil {
 		c.opts.Configure(i, &o)
