@@ -83,9 +83,10 @@ func (r *replica) answer(ctx context.Context, req *ReadRequest) (*ReadReply, err
 	if err != nil {
 		return nil, err
 	}
+	defer v.Close()
 	expiry.observe(v)
 	reply, err := r.answerFrom(ctx, v, req, failed)
-	v.Close() // its header stays valid
+	v.Close() // before a refresh waits for the log; its header stays valid
 	if err != nil {
 		return nil, err
 	}
