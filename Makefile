@@ -144,8 +144,8 @@ jepsen: node keelctl harness ## real nodes under faults, judged: DURATION= SEED=
 	@$(jepsen_run) --duration $(DURATION) $(ARGS)
 
 sim: deps ## the cluster in simulated time, an hour for each seed: SEEDS=1-20 KIND=storms|days|mixed|weeks|rollbacks HOURS=1
-	$(GO) test ./internal/sim/steps -run 'TestSteps|TestCheckpoints$$|TestRollbacks$$' -count=1 -timeout 0 -v -steps.seeds 50 -steps.checkpoint-seeds 500 -steps.rollback-seeds 100
-	$(GO) test ./internal/sim -run TestSimulation -count=1 -timeout 0 -v -sim.kind $(KIND) -sim.seeds $(SEEDS) -sim.hours $(HOURS)
+	$(GO) test ./internal/harness/sim/steps -run 'TestSteps|TestCheckpoints$$|TestRollbacks$$' -count=1 -timeout 0 -v -steps.seeds 50 -steps.checkpoint-seeds 500 -steps.rollback-seeds 100
+	$(GO) test ./internal/harness/sim -run TestSimulation -count=1 -timeout 0 -v -sim.kind $(KIND) -sim.seeds $(SEEDS) -sim.hours $(HOURS)
 
 soak: node keelctl harness ## the same for 150 minutes (or DURATION=), in long episodes
 	@$(jepsen_run) --duration $(if $(filter file,$(origin DURATION)),150m,$(DURATION)) --episode 3m $(ARGS)

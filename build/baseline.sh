@@ -1,6 +1,6 @@
 #!/bin/sh
 # Builds the released commit that Keelstate stays compatible with, once, in
-# .deps/baseline. With "record" it also rewrites internal/compat/testdata from it.
+# .deps/baseline. With "record" it also rewrites internal/harness/compat/testdata from it.
 set -eu
 cd "$(dirname "$0")/.."
 
@@ -24,9 +24,9 @@ fi
 
 # The Go API and the protos are read from inside the old tree. -trimpath keeps
 # local paths out of the export data.
-rm -rf "$old/internal/compat"
-mkdir -p "$old/internal/compat/testdata"
-cp internal/compat/*.go "$old/internal/compat/"
-GOFLAGS="-trimpath -buildvcs=false" "$go" test -C "$old" -count=1 ./internal/compat -compat.record
-cp "$old"/internal/compat/testdata/* internal/compat/testdata/
-"$go" test -count=1 -tags compat ./internal/crashtest -run '^TestRecordBaseline$' -compat.record
+rm -rf "$old/internal/harness/compat"
+mkdir -p "$old/internal/harness/compat/testdata"
+cp internal/harness/compat/*.go "$old/internal/harness/compat/"
+GOFLAGS="-trimpath -buildvcs=false" "$go" test -C "$old" -count=1 ./internal/harness/compat -compat.record
+cp "$old"/internal/harness/compat/testdata/* internal/harness/compat/testdata/
+"$go" test -count=1 -tags compat ./internal/harness/crashtest -run '^TestRecordBaseline$' -compat.record

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/keelstate/keelstate/internal/base"
-	"github.com/keelstate/keelstate/internal/s3server"
+	"github.com/keelstate/keelstate/internal/harness/s3server"
 	"github.com/keelstate/keelstate/objectstore/fault"
 	"github.com/keelstate/keelstate/objectstore/objectstoretest"
 	"github.com/keelstate/keelstate/objectstore/s3"

@@ -17,7 +17,7 @@ import (
 	"github.com/keelstate/keelstate/api/keelstatepb"
 	"github.com/keelstate/keelstate/cluster"
 	"github.com/keelstate/keelstate/internal/base"
-	"github.com/keelstate/keelstate/internal/s3server"
+	"github.com/keelstate/keelstate/internal/harness/s3server"
 	"github.com/keelstate/keelstate/objectstore"
 	"github.com/keelstate/keelstate/snapshot"
 )

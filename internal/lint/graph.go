@@ -79,7 +79,7 @@ type importRule struct {
 }
 
 // compositionRoots construct the adapters (LI1).
-var compositionRoots = []string{"cmd/node", "client/keeltest/cluster", "bench", "internal/testcluster", "internal/sim"}
+var compositionRoots = []string{"cmd/node", "client/keeltest/cluster", "bench", "internal/harness/testcluster", "internal/harness/sim"}
 
 func restricted() []importRule {
 	roots := func(own string) []string { return append([]string{own}, compositionRoots...) }
@@ -98,21 +98,21 @@ func restricted() []importRule {
 			why: "gRPC and protobuf stay at the edges",
 			targets: []string{"google.golang.org/grpc", "google.golang.org/protobuf", "google.golang.org/genproto",
 				"github.com/golang/protobuf"},
-			allowed: []string{"api", "client", "cluster/transport", "cmd", "examples", "bench", "internal/crashtest", "jepsen/wire"},
+			allowed: []string{"api", "client", "cluster/transport", "cmd", "examples", "bench", "internal/harness/crashtest", "jepsen/wire"},
 		},
 		{why: "only engine/rocks knows RocksDB", targets: []string{"github.com/linxGnu/grocksdb"}, allowed: []string{"engine/rocks"}},
-		{why: "the S3 service is for tests of what stores objects", targets: []string{"internal/s3server"}, allowed: []string{"objectstore/s3", "cmd/node", "snapshot", "cluster", "internal/testcluster", "bench", "jepsen"}},
+		{why: "the S3 service is for tests of what stores objects", targets: []string{"internal/harness/s3server"}, allowed: []string{"objectstore/s3", "cmd/node", "snapshot", "cluster", "internal/harness/testcluster", "bench", "jepsen"}},
 		{why: "only objectstore/s3 knows minio-go", targets: []string{"github.com/minio/minio-go"}, allowed: []string{"objectstore/s3"}},
 		{why: "only cluster/gossip knows memberlist", targets: []string{"github.com/hashicorp/memberlist"}, allowed: []string{"cluster/gossip"}},
 		{why: "only commands have a command line", targets: []string{"github.com/spf13/cobra", "github.com/spf13/pflag"}, allowed: []string{"cmd", "examples", "bench"}},
 		// LI3
 		{
 			why:     "the client API is known to the edges only",
-			targets: []string{"api"}, allowed: []string{"api", "client", "cmd", "examples", "jepsen", "bench", "internal/testcluster", "internal/crashtest"},
+			targets: []string{"api"}, allowed: []string{"api", "client", "cmd", "examples", "jepsen", "bench", "internal/harness/testcluster", "internal/harness/crashtest"},
 		},
 		{
 			why:     "the client is for those outside the cluster",
-			targets: []string{"client"}, allowed: []string{"client", "cmd", "examples", "jepsen", "bench", "internal/testcluster", "internal/crashtest", "internal/sim"},
+			targets: []string{"client"}, allowed: []string{"client", "cmd", "examples", "jepsen", "bench", "internal/harness/testcluster", "internal/harness/crashtest", "internal/harness/sim"},
 		},
 		{
 			why:     "the cluster is started by composition roots and served by api/server",
@@ -120,9 +120,9 @@ func restricted() []importRule {
 		},
 		{
 			why: "harnesses are imported only by tests and by each other",
-			targets: []string{"internal/testcluster", "internal/metamorphic", "internal/lint", "internal/ci",
+			targets: []string{"internal/harness/testcluster", "internal/harness/metamorphic", "internal/lint", "internal/ci",
 				"internal/memnet"},
-			allowed: []string{"internal/testcluster", "internal/metamorphic", "internal/ci", "internal/sim", "client/keeltest"},
+			allowed: []string{"internal/harness/testcluster", "internal/harness/metamorphic", "internal/ci", "internal/harness/sim", "client/keeltest"},
 		},
 	}
 }
@@ -133,43 +133,43 @@ func restricted() []importRule {
 // declarations), not engine itself.
 func mayImport() map[string][]string {
 	return map[string][]string{
-		"internal/base":        {},
-		"internal/vfs":         {"internal/base"},
-		"internal/failpoint":   {},
-		"internal/logbridge":   {},
-		"keygroup":             {"internal/base"},
-		"engine":               {"internal/base", "internal/binfmt", "internal/failpoint", "internal/invariants", "internal/ttl", "internal/vfs", "engine", "keygroup"},
-		"objectstore":          {"internal/base", "internal/binfmt", "internal/vfs", "objectstore"},
-		"broadcast":            {"internal/base", "internal/binfmt", "internal/invariants", "internal/schema", "internal/ttl", "broadcast", "keygroup"},
-		"snapshot":             {"internal", "snapshot", "engine", "objectstore", "keygroup"},
-		"raftfsm":              {"internal", "raftfsm", "engine", "keygroup", "broadcast", "snapshot"},
-		"cluster":              {"internal", "cluster", "raftfsm", "engine", "keygroup", "broadcast", "snapshot", "objectstore"},
-		"api/keelstatepb":      {},
-		"api/apierr":           {"internal/base", "api"},
-		"api/server":           {"internal", "api", "cluster", "keygroup", "broadcast", "raftfsm", "engine/state"},
-		"client":               {"internal", "client", "api", "keygroup"},
-		"cmd/keelctl":          {"internal", "cmd/keelctl", "client", "api", "keygroup"},
-		"examples":             {"internal/base", "internal/buildinfo", "internal/csvio", "examples", "client", "api", "keygroup"},
-		"jepsen":               {"internal/base", "jepsen", "client", "api/apierr", "keygroup"},
-		"jepsen/wire":          {"internal/base", "api", "keygroup"},
-		"cmd/keelstate-jepsen": {"internal/base", "internal/buildinfo", "internal/cliout", "jepsen", "client", "cmd/keelstate-jepsen"},
-		"internal/nonkeyed":    {"internal/base", "internal/nonkeyed", "broadcast", "keygroup"},
-		"internal/ttl":         {"internal/base"},
-		"internal/cliout":      {},
-		"internal/ci":          {"internal/ci"},
-		"internal/crashtest":   {"client", "api"},
-		"internal/lint":        {},
-		"client/keeltest":      {"internal", "client", "api", "keygroup", "raftfsm", "engine", "broadcast", "cluster", "objectstore", "snapshot"},
-		"cluster/raftlog":      {"internal", "cluster/raftlog"},
-		"cluster/transport":    {"internal", "cluster/transport"},
-		"cluster/gossip":       {"internal", "cluster/gossip", "cluster"},
-		"engine/internal":      {"internal/base", "internal/binfmt", "engine/internal"},
-		"objectstore/s3":       {"internal/base", "internal/s3server", "objectstore"},
-		"internal/s3server":    {},
-		"internal/metamorphic": {"internal", "raftfsm", "engine", "keygroup", "broadcast", "snapshot", "client", "api"},
-		"internal/memnet":      {"internal/base", "cluster/transport"},
-		"internal/invariants":  {},
-		"internal/binfmt":      {"internal/base"},
+		"internal/base":                {},
+		"internal/vfs":                 {"internal/base"},
+		"internal/failpoint":           {},
+		"internal/logbridge":           {},
+		"keygroup":                     {"internal/base"},
+		"engine":                       {"internal/base", "internal/binfmt", "internal/failpoint", "internal/invariants", "internal/ttl", "internal/vfs", "engine", "keygroup"},
+		"objectstore":                  {"internal/base", "internal/binfmt", "internal/vfs", "objectstore"},
+		"broadcast":                    {"internal/base", "internal/binfmt", "internal/invariants", "internal/schema", "internal/ttl", "broadcast", "keygroup"},
+		"snapshot":                     {"internal", "snapshot", "engine", "objectstore", "keygroup"},
+		"raftfsm":                      {"internal", "raftfsm", "engine", "keygroup", "broadcast", "snapshot"},
+		"cluster":                      {"internal", "cluster", "raftfsm", "engine", "keygroup", "broadcast", "snapshot", "objectstore"},
+		"api/keelstatepb":              {},
+		"api/apierr":                   {"internal/base", "api"},
+		"api/server":                   {"internal", "api", "cluster", "keygroup", "broadcast", "raftfsm", "engine/state"},
+		"client":                       {"internal", "client", "api", "keygroup"},
+		"cmd/keelctl":                  {"internal", "cmd/keelctl", "client", "api", "keygroup"},
+		"examples":                     {"internal/base", "internal/buildinfo", "internal/csvio", "examples", "client", "api", "keygroup"},
+		"jepsen":                       {"internal/base", "jepsen", "client", "api/apierr", "keygroup"},
+		"jepsen/wire":                  {"internal/base", "api", "keygroup"},
+		"cmd/keelstate-jepsen":         {"internal/base", "internal/buildinfo", "internal/cliout", "jepsen", "client", "cmd/keelstate-jepsen"},
+		"internal/nonkeyed":            {"internal/base", "internal/nonkeyed", "broadcast", "keygroup"},
+		"internal/ttl":                 {"internal/base"},
+		"internal/cliout":              {},
+		"internal/ci":                  {"internal/ci"},
+		"internal/harness/crashtest":   {"client", "api"},
+		"internal/lint":                {},
+		"client/keeltest":              {"internal", "client", "api", "keygroup", "raftfsm", "engine", "broadcast", "cluster", "objectstore", "snapshot"},
+		"cluster/raftlog":              {"internal", "cluster/raftlog"},
+		"cluster/transport":            {"internal", "cluster/transport"},
+		"cluster/gossip":               {"internal", "cluster/gossip", "cluster"},
+		"engine/internal":              {"internal/base", "internal/binfmt", "engine/internal"},
+		"objectstore/s3":               {"internal/base", "internal/harness/s3server", "objectstore"},
+		"internal/harness/s3server":    {},
+		"internal/harness/metamorphic": {"internal", "raftfsm", "engine", "keygroup", "broadcast", "snapshot", "client", "api"},
+		"internal/memnet":              {"internal/base", "cluster/transport"},
+		"internal/invariants":          {},
+		"internal/binfmt":              {"internal/base"},
 	}
 }
 

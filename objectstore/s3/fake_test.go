@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/keelstate/keelstate/internal/base"
-	"github.com/keelstate/keelstate/internal/s3server"
+	"github.com/keelstate/keelstate/internal/harness/s3server"
 	"github.com/keelstate/keelstate/objectstore"
 	"github.com/keelstate/keelstate/objectstore/objectstoretest"
 )

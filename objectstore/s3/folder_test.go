@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/keelstate/keelstate/internal/s3server"
+	"github.com/keelstate/keelstate/internal/harness/s3server"
 	"github.com/keelstate/keelstate/objectstore"
 )
 

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/keelstate/keelstate/internal/s3server"
+	"github.com/keelstate/keelstate/internal/harness/s3server"
 	"github.com/keelstate/keelstate/objectstore"
 	"github.com/keelstate/keelstate/objectstore/objectstoretest"
 )

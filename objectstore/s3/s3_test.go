@@ -18,7 +18,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/keelstate/keelstate/internal/base"
-	"github.com/keelstate/keelstate/internal/s3server"
+	"github.com/keelstate/keelstate/internal/harness/s3server"
 	"github.com/keelstate/keelstate/objectstore"
 	"github.com/keelstate/keelstate/objectstore/objectstoretest"
 	"github.com/keelstate/keelstate/objectstore/retry"

@@ -17,6 +17,6 @@ func runCompat(ctx context.Context, r *runner) tally {
 		}
 		args = append(args, "-tags", "compat")
 	}
-	t.add(r.goTest(ctx, "compat", []string{"./internal/compat", "./internal/crashtest"}, args...))
+	t.add(r.goTest(ctx, "compat", []string{"./internal/harness/compat", "./internal/harness/crashtest"}, args...))
 	return t
 }

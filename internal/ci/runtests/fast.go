@@ -14,8 +14,8 @@ const fastStage = "fast"
 var (
 	slowTrees = []string{
 		"api/server", "bench", "client/keeltest", "cmd", "examples", "jepsen", "objectstore/s3",
-		"internal/ci", "internal/compat", "internal/crashtest", "internal/failpoint", "internal/lint",
-		"internal/metamorphic", "internal/s3server", "internal/sim", "internal/testcluster",
+		"internal/ci", "internal/harness/compat", "internal/harness/crashtest", "internal/failpoint", "internal/lint",
+		"internal/harness/metamorphic", "internal/harness/s3server", "internal/harness/sim", "internal/harness/testcluster",
 	}
 	slowPackages = []string{"client", "cluster", "cluster/gossip", "cluster/transport", "engine/rocks"}
 )

@@ -165,9 +165,9 @@ func TestCrashStageRunsOnlyCrashTests(t *testing.T) {
 // the unit tests nor the crash stage run them.
 func TestChaosStageRunsTheHarnessAndTheSimulation(t *testing.T) {
 	dir := writeModule(t, map[string]string{
-		"a/a_test.go":            "package a\nimport \"testing\"\nfunc TestCrashX(t *testing.T) {}\nfunc TestPlain(t *testing.T) {}\n",
-		"jepsen/j/j_test.go":     "package j\nimport \"testing\"\nfunc TestCrashY(t *testing.T) {}\nfunc TestPlain(t *testing.T) {}\n",
-		"internal/sim/s_test.go": "package sim\nimport \"testing\"\nfunc TestCluster(t *testing.T) {}\n",
+		"a/a_test.go":                    "package a\nimport \"testing\"\nfunc TestCrashX(t *testing.T) {}\nfunc TestPlain(t *testing.T) {}\n",
+		"jepsen/j/j_test.go":             "package j\nimport \"testing\"\nfunc TestCrashY(t *testing.T) {}\nfunc TestPlain(t *testing.T) {}\n",
+		"internal/harness/sim/s_test.go": "package sim\nimport \"testing\"\nfunc TestCluster(t *testing.T) {}\n",
 	})
 	r, _ := newRunner(dir, options{})
 	for name, c := range map[string]struct {

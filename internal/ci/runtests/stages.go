@@ -80,7 +80,7 @@ func runUnit(ctx context.Context, r *runner) tally {
 		if plain && underAny(p, concurrent) && p != twoEngines {
 			return false
 		}
-		return !under(p, "internal/lint") && !under(p, "internal/metamorphic") && !under(p, "internal/sim")
+		return !under(p, "internal/lint") && !under(p, "internal/harness/metamorphic") && !under(p, "internal/harness/sim")
 	})
 	if err != nil {
 		return failure("unit", "go list", err.Error())
@@ -102,7 +102,7 @@ func runRace(ctx context.Context, r *runner) tally {
 }
 
 func runMeta(ctx context.Context, r *runner) tally {
-	pkgs, err := r.packages(ctx, func(p string) bool { return under(p, "internal/metamorphic") })
+	pkgs, err := r.packages(ctx, func(p string) bool { return under(p, "internal/harness/metamorphic") })
 	if err != nil {
 		return failure("meta", "go list", err.Error())
 	}
@@ -111,7 +111,7 @@ func runMeta(ctx context.Context, r *runner) tally {
 
 func runCrash(ctx context.Context, r *runner) tally {
 	pkgs, err := r.packages(ctx, func(p string) bool {
-		return !under(p, "internal/ci") && !under(p, "internal/metamorphic") && !chaos(p)
+		return !under(p, "internal/ci") && !under(p, "internal/harness/metamorphic") && !chaos(p)
 	})
 	if err != nil {
 		return failure("crash", "go list", err.Error())
@@ -125,10 +125,10 @@ func runCrash(ctx context.Context, r *runner) tally {
 
 // chaos says whether the faults that a package's tests inject are the harness's
 // or the simulation's.
-func chaos(pkg string) bool { return under(pkg, "jepsen") || under(pkg, "internal/sim") }
+func chaos(pkg string) bool { return under(pkg, "jepsen") || under(pkg, "internal/harness/sim") }
 
 func runChaos(ctx context.Context, r *runner) tally {
-	sim, err := r.packages(ctx, func(p string) bool { return under(p, "internal/sim") })
+	sim, err := r.packages(ctx, func(p string) bool { return under(p, "internal/harness/sim") })
 	if err != nil {
 		return failure("chaos", "go list", err.Error())
 	}

@@ -107,7 +107,7 @@ func (w *workshop) unit(ctx context.Context, m *mutants.Mutant, e *entry) {
 // fails.
 func (w *workshop) steps(ctx context.Context, e *entry) {
 	bin := filepath.Join(w.dir, "steps.test")
-	if !w.build(ctx, e, "test", "-c", "-overlay", w.overlay, "-o", bin, "./internal/sim/steps") {
+	if !w.build(ctx, e, "test", "-c", "-overlay", w.overlay, "-o", bin, "./internal/harness/sim/steps") {
 		return
 	}
 	w.untilFound(ctx, e, w.o.stepSeeds, func(seed string) []string {
@@ -123,7 +123,7 @@ func (w *workshop) simulate(ctx context.Context, m *mutants.Mutant, e *entry) {
 		kind = m.Kind
 	}
 	bin := filepath.Join(w.dir, "sim.test")
-	if !w.build(ctx, e, "test", "-c", "-overlay", w.overlay, "-o", bin, "./internal/sim") {
+	if !w.build(ctx, e, "test", "-c", "-overlay", w.overlay, "-o", bin, "./internal/harness/sim") {
 		return
 	}
 	w.untilFound(ctx, e, w.o.seeds, func(seed string) []string {
@@ -144,7 +144,7 @@ func (w *workshop) untilFound(ctx context.Context, e *entry, seeds int, argv fun
 		}
 		e.Seed = strconv.FormatUint(w.o.firstSeed+uint64(k), 10)
 		args := argv(e.Seed)
-		out, code, err := command(ctx, left, filepath.Join(w.o.root, "internal", "sim"), args[0], args[1:]...)
+		out, code, err := command(ctx, left, filepath.Join(w.o.root, "internal", "harness", "sim"), args[0], args[1:]...)
 		e.Seconds = time.Since(began).Seconds()
 		w.keepOutput(e.Detector+"-"+e.Seed, out)
 		if e.judge(code == 1 || code == 2, err, out); e.Verdict != missed {

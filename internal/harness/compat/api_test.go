@@ -16,7 +16,7 @@ const (
 // apidiff returns a command for the pinned apidiff, which it installs once.
 func apidiff(t *testing.T, args ...string) *exec.Cmd {
 	t.Helper()
-	dir, err := filepath.Abs("../../.deps/apidiff-" + apidiffVersion)
+	dir, err := filepath.Abs("../../../.deps/apidiff-" + apidiffVersion)
 	if err != nil {
 		t.Fatal(err)
 	}

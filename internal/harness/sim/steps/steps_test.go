@@ -35,7 +35,7 @@ func TestSteps(t *testing.T) {
 			t.Errorf("seed %d: %s", seed, p)
 		}
 		if len(r.Problems) > 0 {
-			t.Errorf("run it again with: go test ./internal/sim/steps -run TestSteps -steps.first %d -steps.seeds 1 -steps.time %v -steps.trace", seed, *timeFlag)
+			t.Errorf("run it again with: go test ./internal/harness/sim/steps -run TestSteps -steps.first %d -steps.seeds 1 -steps.time %v -steps.trace", seed, *timeFlag)
 		}
 		all.Simulated, all.Txns, all.Writes, all.Placed = all.Simulated+r.Simulated, all.Txns+r.Txns, all.Writes+r.Writes, all.Placed+r.Placed
 	}

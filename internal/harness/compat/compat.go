@@ -2,7 +2,7 @@
 // works. Its testdata was recorded from that commit by `build/baseline.sh record`.
 //
 // The tests here cover the Go API and the protos. The tests that need processes
-// are the TestCompat functions of internal/crashtest.
+// are the TestCompat functions of internal/harness/crashtest.
 package compat
 
 import (

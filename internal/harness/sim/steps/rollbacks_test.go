@@ -35,7 +35,7 @@ func TestRollbacks(t *testing.T) {
 			t.Errorf("seed %d: %s", seed, p)
 		}
 		if len(r.Problems) > 0 {
-			t.Errorf("run it again with: go test ./internal/sim/steps -run 'TestRollbacks$' -steps.first %d -steps.rollback-seeds 1 -steps.checkpoint-time %v -steps.trace", seed, *checkpointTimeFlag)
+			t.Errorf("run it again with: go test ./internal/harness/sim/steps -run 'TestRollbacks$' -steps.first %d -steps.rollback-seeds 1 -steps.checkpoint-time %v -steps.trace", seed, *checkpointTimeFlag)
 		}
 		all.Simulated += r.Simulated
 		all.Completed, all.Failed, all.Savepoints = all.Completed+r.Completed, all.Failed+r.Failed, all.Savepoints+r.Savepoints

@@ -12,7 +12,7 @@ import (
 )
 
 // The compat_*_test.go files compare this tree's programs with the baseline that
-// internal/compat describes.
+// internal/harness/compat describes.
 
 // release is the prefix of a version's programs in the directory of binaries.
 type release string
@@ -20,8 +20,8 @@ type release string
 const current release = ""
 
 func init() {
-	programs["flights"] = build("flights", "../../examples/flights")
-	programs["jepsen"] = build("jepsen", "../../cmd/keelstate-jepsen")
+	programs["flights"] = build("flights", "../../../examples/flights")
+	programs["jepsen"] = build("jepsen", "../../../cmd/keelstate-jepsen")
 }
 
 func noError(t *testing.T, err error) {

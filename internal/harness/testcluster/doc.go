@@ -1,6 +1,6 @@
 // Package testcluster runs several nodes of package cluster in one process, for
 // tests: over an in-memory network with faults (internal/memnet), on directories
-// of the test, with either engine. Simulations (internal/sim) run on it too.
+// of the test, with either engine. Simulations (internal/harness/sim) run on it too.
 //
 // It must not know: the client API, the command line, what a test checks.
 //

@@ -16,7 +16,7 @@ import (
 	"github.com/keelstate/keelstate/engine/mem"
 	"github.com/keelstate/keelstate/engine/rocks"
 	"github.com/keelstate/keelstate/internal/base"
-	"github.com/keelstate/keelstate/internal/metamorphic"
+	"github.com/keelstate/keelstate/internal/harness/metamorphic"
 	"github.com/keelstate/keelstate/raftfsm"
 	"github.com/keelstate/keelstate/snapshot"
 )

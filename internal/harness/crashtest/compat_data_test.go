@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keelstate/keelstate/internal/compat"
+	"github.com/keelstate/keelstate/internal/harness/compat"
 )
 
 var fixtureEngines = []string{"rocks", "mem"}

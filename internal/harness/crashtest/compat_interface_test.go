@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keelstate/keelstate/internal/compat"
+	"github.com/keelstate/keelstate/internal/harness/compat"
 )
 
 func TestCompatFlags(t *testing.T) { checkFlags(t, current) }

@@ -100,6 +100,6 @@ func runSeed(t *testing.T, kind Kind, seed uint64, hours float64) *Report {
 	for _, f := range r.Findings {
 		t.Errorf("%.2000s", f)
 	}
-	t.Errorf("trace and history are in %s; run it again with: go test ./internal/sim -run 'TestSimulation$' -sim.kind %s -sim.seeds %d -sim.hours %g -sim.out %s", dir, kind, seed, hours, out)
+	t.Errorf("trace and history are in %s; run it again with: go test ./internal/harness/sim -run 'TestSimulation$' -sim.kind %s -sim.seeds %d -sim.hours %g -sim.out %s", dir, kind, seed, hours, out)
 	return r
 }

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	flightsData = "../../examples/flights/testdata/"
+	flightsData = "../../../examples/flights/testdata/"
 	// A job gets stepRows rows in each step, one every rowGap while the step runs.
 	stepRows = 1800
 	rowGap   = 10 * time.Millisecond

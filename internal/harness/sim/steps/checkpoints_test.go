@@ -35,7 +35,7 @@ func TestCheckpoints(t *testing.T) {
 			t.Errorf("seed %d: %s", seed, p)
 		}
 		if len(r.Problems) > 0 {
-			t.Errorf("run it again with: go test ./internal/sim/steps -run TestCheckpoints -steps.first %d -steps.checkpoint-seeds 1 -steps.checkpoint-time %v -steps.trace", seed, *checkpointTimeFlag)
+			t.Errorf("run it again with: go test ./internal/harness/sim/steps -run TestCheckpoints -steps.first %d -steps.checkpoint-seeds 1 -steps.checkpoint-time %v -steps.trace", seed, *checkpointTimeFlag)
 		}
 		all.Simulated += r.Simulated
 		all.Completed, all.Failed, all.Deleted, all.Swept, all.Reused = all.Completed+r.Completed, all.Failed+r.Failed, all.Deleted+r.Deleted, all.Swept+r.Swept, all.Reused+r.Reused

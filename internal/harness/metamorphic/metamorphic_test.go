@@ -16,7 +16,7 @@ import (
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/engine/mem"
 	"github.com/keelstate/keelstate/engine/rocks"
-	"github.com/keelstate/keelstate/internal/metamorphic"
+	"github.com/keelstate/keelstate/internal/harness/metamorphic"
 	"github.com/keelstate/keelstate/raftfsm"
 )
 
@@ -64,7 +64,7 @@ func run(t *testing.T, d engine.Driver, short int) {
 	if n == 0 {
 		n = short
 	}
-	t.Logf("%d logs of %d entries; repeat with: go test ./internal/metamorphic -run '%s' -seed %d -ops %d -logs %d", n, *ops, t.Name(), *seed, *ops, n)
+	t.Logf("%d logs of %d entries; repeat with: go test ./internal/harness/metamorphic -run '%s' -seed %d -ops %d -logs %d", n, *ops, t.Name(), *seed, *ops, n)
 	set("rapid.checks", strconv.Itoa(n))
 	dirs := 0
 	rapid.Check(t, func(rt *rapid.T) {

@@ -14,7 +14,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/keelstate/keelstate/internal/compat"
+	"github.com/keelstate/keelstate/internal/harness/compat"
 )
 
 // baseline is the release that build/baseline.sh builds.
@@ -23,7 +23,7 @@ const baseline release = "baseline-"
 func init() {
 	for name, file := range map[string]string{"node": "keelstate-node", "keelctl": "keelctl", "flights": "flights", "jepsen": "keelstate-jepsen"} {
 		programs[string(baseline)+name] = sync.OnceValue(func() error {
-			path, err := filepath.Abs("../../.deps/baseline/bin/" + file)
+			path, err := filepath.Abs("../../../.deps/baseline/bin/" + file)
 			if err != nil {
 				return err
 			}

@@ -52,9 +52,9 @@ func TestMain(m *testing.M) {
 // The programs, each made once per process, as the environment says (the
 // Makefile's flags for the release build of RocksDB apply).
 var programs = map[string]func() error{
-	"node":            build("node", "../../cmd/node"),
-	"node-failpoints": build("node-failpoints", "../../cmd/node", "-tags", "failpoints"),
-	"keelctl":         build("keelctl", "../../cmd/keelctl"),
+	"node":            build("node", "../../../cmd/node"),
+	"node-failpoints": build("node-failpoints", "../../../cmd/node", "-tags", "failpoints"),
+	"keelctl":         build("keelctl", "../../../cmd/keelctl"),
 }
 
 func build(name, pkg string, flags ...string) func() error {
