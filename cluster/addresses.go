@@ -12,6 +12,7 @@ import (
 	"sync"
 
 	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/datadir"
 	"github.com/keelstate/keelstate/cluster/transport"
 	"github.com/keelstate/keelstate/internal/base"
 )
@@ -75,7 +76,7 @@ func (b *addressBook) learn(peers map[base.NodeID]string) error {
 	if err != nil {
 		return err
 	}
-	return writeFileDurably(b.path, raw)
+	return datadir.WriteFileDurably(b.path, raw)
 }
 
 // resolve gives the transport the address of a node: what gossip says now, else

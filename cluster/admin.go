@@ -79,10 +79,10 @@ func (n *Node) serveAdmin() {
 	}
 	onShard(methodHash, func(ctx context.Context, r *replica, q shardRequest) (any, error) { return r.hashAt(ctx, q) })
 	onShard(methodTransfer, func(ctx context.Context, r *replica, q shardRequest) (any, error) {
-		if _, err := r.leading(); err != nil {
+		if _, err := r.Leading(); err != nil {
 			return nil, err
 		}
-		return q.To, r.transferTo(ctx, q.To)
+		return q.To, r.TransferTo(ctx, q.To)
 	})
 	onShard(methodSnapshot, func(ctx context.Context, r *replica, _ shardRequest) (any, error) { return r.snapshotNow(ctx) })
 	onShard(methodCompact, func(ctx context.Context, r *replica, q shardRequest) (any, error) {
@@ -219,10 +219,10 @@ func (r *replica) hashAt(ctx context.Context, q shardRequest) (*ReplicaHash, err
 	if err := r.healthy(); err != nil {
 		return nil, err
 	}
-	r.hashedAt.set(time.Now())
+	r.hashedAt.Set(time.Now())
 	report, err := r.machine.HashAt(ctx, mark)
 	if errors.Is(err, base.ErrNotFound) {
-		_, lerr := r.leading()
+		_, lerr := r.Leading()
 		if lerr != nil && q.To != "" {
 			return nil, lerr
 		}
@@ -239,7 +239,7 @@ func (r *replica) hashAt(ctx context.Context, q shardRequest) (*ReplicaHash, err
 		return nil, r.suspect(err)
 	}
 	content, ops := report.Sum()
-	return &ReplicaHash{Node: r.opts.NodeID, Index: report.Index, ClockMs: report.ClockMs, Content: content, Ops: ops}, nil
+	return &ReplicaHash{Node: r.node.opts.NodeID, Index: report.Index, ClockMs: report.ClockMs, Content: content, Ops: ops}, nil
 }
 
 // SnapshotShard takes a snapshot on the shard's leader.
@@ -256,7 +256,7 @@ func (r *replica) snapshotNow(ctx context.Context) (*sizes, error) {
 		return nil, &base.Error{Cause: base.ErrOverloaded, Ordinal: -1, RetryAfter: time.Second, Hint: "a snapshot is being taken already"}
 	}
 	defer r.snapping.Store(false)
-	index, err := r.takeSnapshot(ctx, r.opts.LogKeepBytes)
+	index, err := r.takeSnapshot(ctx, r.node.opts.LogKeepBytes)
 	if err != nil {
 		return nil, err
 	}
@@ -363,15 +363,15 @@ func (n *Node) Drain(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		if g.raft.State() != raft.Leader {
+		if g.Raft.State() != raft.Leader {
 			continue
 		}
-		voters, _, err := g.voters()
+		voters, _, err := g.Voters()
 		if err != nil || len(voters) < 2 {
 			continue
 		}
-		if err := g.transferAway(ctx); err != nil {
-			errs = append(errs, fmt.Errorf("handing over %s: %w", g.id, err))
+		if err := g.TransferAway(ctx); err != nil {
+			errs = append(errs, fmt.Errorf("handing over %s: %w", g.ID, err))
 		}
 	}
 	return errors.Join(errs...)
@@ -380,8 +380,8 @@ func (n *Node) Drain(ctx context.Context) error {
 // Leads says whether this node leads a group and has taken office.
 func (n *Node) Leads(id base.GroupID) bool {
 	for _, g := range n.groups() {
-		if g.id == id {
-			_, err := g.leading()
+		if g.ID == id {
+			_, err := g.Leading()
 			return err == nil
 		}
 	}

@@ -62,13 +62,13 @@ func (n *Node) replicaOf(g base.GroupID) (*replica, error) {
 	switch {
 	case closed:
 		return nil, base.ErrShuttingDown
-	case r == nil || r.raft == nil && r.damage.Load() == nil:
+	case r == nil || r.Raft == nil && r.damage.Load() == nil:
 		if _, err := n.founded(); err != nil {
 			return nil, err
 		}
 		return nil, &base.Error{Cause: base.ErrNoSuchShard, Group: &g, Ordinal: -1, LeaderHint: n.leaders.get(g),
 			Hint: "the node holds no replica of the shard; refresh the topology"}
-	case r.raft == nil:
+	case r.Raft == nil:
 		err := r.healthy()
 		return nil, err
 	}

@@ -35,7 +35,7 @@ func (r *replica) seeBarrier(ctx context.Context, seen uint64) error {
 	case r.passing <- struct{}{}:
 		defer func() { <-r.passing }()
 	case <-ctx.Done():
-		return fmt.Errorf("passing barrier %d in %s: %w: %w", seen, r.id, base.ErrNotReady, ctx.Err())
+		return fmt.Errorf("passing barrier %d in %s: %w: %w", seen, r.ID, base.ErrNotReady, ctx.Err())
 	}
 	if seen <= r.machine.Header().Barrier {
 		return nil
@@ -45,7 +45,7 @@ func (r *replica) seeBarrier(ctx context.Context, seen uint64) error {
 		return err
 	}
 	if err := r.pass(ctx, v, seen); err != nil {
-		return fmt.Errorf("passing barrier %d in %s: %w: %w", seen, r.id, base.ErrNotReady, err)
+		return fmt.Errorf("passing barrier %d in %s: %w: %w", seen, r.ID, base.ErrNotReady, err)
 	}
 	return nil
 }
@@ -87,7 +87,7 @@ func (n *Node) knowCheckpoint(ctx context.Context, number uint64) (*meta.View, e
 func (r *replica) pass(ctx context.Context, v *meta.View, number uint64) error {
 	b := raftfsm.Barrier{Number: number, Epoch: r.machine.Header().Epoch}
 	if number <= v.PassedBarrier() {
-		c, s := v.Checkpoint(number), v.CheckpointShard(number, r.id)
+		c, s := v.Checkpoint(number), v.CheckpointShard(number, r.ID)
 		if c == nil || !c.Running() || s == nil {
 			return nil
 		}
@@ -99,7 +99,7 @@ func (r *replica) pass(ctx context.Context, v *meta.View, number uint64) error {
 	case errors.Is(err, base.ErrConflict):
 		return nil // it was passed
 	case errors.Is(err, base.ErrStaleEpoch):
-		r.node.failUpload(r.ctx, number, r.id, b.Attempt, "the shard's range or place has changed")
+		r.node.failUpload(r.Ctx, number, r.ID, b.Attempt, "the shard's range or place has changed")
 		return nil
 	}
 	return err
@@ -112,10 +112,10 @@ func (r *replica) barrierPassed(b raftfsm.Barrier) {
 	r.linkBarrier(b)
 	switch {
 	case b.Missed():
-		r.logger.Warn("the shard passed the barrier of a checkpoint that this node had not heard of; the checkpoint fails", "checkpoint", b.Number)
-		r.spawn(func() {
-			_ = r.node.tellCheckpoint(r.ctx, b.Number, func(v *meta.View) (broadcast.Txn, error) {
-				return meta.FailCheckpointTxn(v, r.node.wallMs(), b.Number, fmt.Sprintf("shard %s missed the barrier", r.id))
+		r.Logger.Warn("the shard passed the barrier of a checkpoint that this node had not heard of; the checkpoint fails", "checkpoint", b.Number)
+		r.Spawn(func() {
+			_ = r.node.tellCheckpoint(r.Ctx, b.Number, func(v *meta.View) (broadcast.Txn, error) {
+				return meta.FailCheckpointTxn(v, r.node.wallMs(), b.Number, fmt.Sprintf("shard %s missed the barrier", r.ID))
 			})
 		})
 	case b.Uploader == r.node.opts.NodeID:
@@ -138,16 +138,16 @@ func (r *replica) attendCheckpoint(c *meta.Checkpoint, s *meta.CheckpointShard) 
 			// Its files are gone, with the process that had them or behind a
 			// snapshot that the replica has installed.
 			// Told once at a time: it may take as long as the system group is away.
-			r.spawn(func() {
+			r.Spawn(func() {
 				defer r.telling.Store(false)
-				r.node.failUpload(r.ctx, c.Number, r.id, s.Attempt, "the uploader was restarted, or has passed the barrier within a snapshot")
+				r.node.failUpload(r.Ctx, c.Number, r.ID, s.Attempt, "the uploader was restarted, or has passed the barrier within a snapshot")
 			})
 		}
 	}
 	if passed {
 		return
 	}
-	if _, err := r.leading(); err != nil {
+	if _, err := r.Leading(); err != nil {
 		return
 	}
 	if s.State == meta.CheckpointShardAnnounced && !r.waitedForFlush(s.Attempt) {
@@ -158,16 +158,16 @@ func (r *replica) attendCheckpoint(c *meta.Checkpoint, s *meta.CheckpointShard) 
 	default:
 		return // it is being passed
 	}
-	r.spawn(func() {
+	r.Spawn(func() {
 		defer func() { <-r.passing }()
-		ctx, cancel := context.WithTimeout(r.ctx, systemProposeTimeout)
+		ctx, cancel := context.WithTimeout(r.Ctx, systemProposeTimeout)
 		defer cancel()
 		v, err := r.node.metaView()
 		if err == nil {
 			err = r.pass(ctx, v, c.Number)
 		}
-		if err != nil && r.ctx.Err() == nil {
-			r.logger.Info("the shard has not passed the barrier of a checkpoint yet", "checkpoint", c.Number, "error", err)
+		if err != nil && r.Ctx.Err() == nil {
+			r.Logger.Info("the shard has not passed the barrier of a checkpoint yet", "checkpoint", c.Number, "error", err)
 		}
 	})
 }

@@ -140,7 +140,7 @@ func (r *replica) planChangelog(cp *meta.Checkpoint, s *meta.CheckpointShard) bo
 	if l == nil {
 		return false
 	}
-	v, err := r.node.runningCheckpoint(r.ctx, cp.Number)
+	v, err := r.node.runningCheckpoint(r.Ctx, cp.Number)
 	if err != nil {
 		return false
 	}
@@ -154,7 +154,7 @@ func (r *replica) planChangelog(cp *meta.Checkpoint, s *meta.CheckpointShard) bo
 		}
 	}
 	if why != "" {
-		r.logger.Info("a checkpoint stores files, not the log", "checkpoint", cp.Number, "cause", why)
+		r.Logger.Info("a checkpoint stores files, not the log", "checkpoint", cp.Number, "cause", why)
 		return false
 	}
 	r.changelog.mu.Lock()
@@ -165,7 +165,7 @@ func (r *replica) planChangelog(cp *meta.Checkpoint, s *meta.CheckpointShard) bo
 
 // tooLong says why files are to be stored though the log could be.
 func (r *replica) tooLong(l *lineage) string {
-	if size := l.bytes() + int64(r.log.BytesFrom(l.next())); size > max(r.node.opts.ChangelogMaterializeBytes, l.base.Bytes()/2) {
+	if size := l.bytes() + int64(r.Log.BytesFrom(l.next())); size > max(r.node.opts.ChangelogMaterializeBytes, l.base.Bytes()/2) {
 		return fmt.Sprintf("the log has %d bytes", size)
 	}
 	if n := len(l.segments) + len(l.ahead); n >= maxSegments {
@@ -188,13 +188,13 @@ func (r *replica) cannotGoOn(l *lineage, h *raftfsm.Header) string {
 	case h.AppliedIndex < l.next():
 		return "" // nothing is new yet
 	}
-	if first, err := r.log.FirstIndex(); err != nil || first == 0 || first > l.next() {
+	if first, err := r.Log.FirstIndex(); err != nil || first == 0 || first > l.next() {
 		return fmt.Sprintf("the log begins at %d, %d is next", first, l.next())
 	}
 	// Behind a snapshot that was just installed the log still has what was never
 	// committed. With one entry of the same term all before it are the same.
 	var e raft.Log
-	if err := r.log.GetLog(h.AppliedIndex, &e); err != nil || e.Term != h.AppliedTerm {
+	if err := r.Log.GetLog(h.AppliedIndex, &e); err != nil || e.Term != h.AppliedTerm {
 		return fmt.Sprintf("entry %d of the log is not the one that was applied", h.AppliedIndex)
 	}
 	return ""
@@ -233,7 +233,7 @@ func (r *replica) uploadChangelog(ctx context.Context, c *cut, v *meta.View, sta
 	}
 	for s, err := range r.segments(next.next(), c.header) {
 		if err != nil {
-			return fmt.Errorf("reading the log of %s: %w", r.id, err)
+			return fmt.Errorf("reading the log of %s: %w", r.ID, err)
 		}
 		ref, err := snapshot.PutSegment(ctx, s, o)
 		if err != nil {
@@ -285,7 +285,7 @@ func (r *replica) segment(from uint64, h *raftfsm.Header) (s *snapshot.Segment, 
 	s = &snapshot.Segment{Group: h.Group, Birth: h.Birth, Incarnation: h.Incarnation, First: from}
 	for size := 0; from <= h.AppliedIndex && !full; from++ {
 		var e raft.Log
-		if err := r.log.GetLog(from, &e); err != nil {
+		if err := r.Log.GetLog(from, &e); err != nil {
 			return nil, false, err
 		}
 		entry := snapshot.LogEntry{Term: e.Term}

@@ -91,19 +91,19 @@ func (c *changelog) aged(enough bool, now time.Time, age time.Duration) bool {
 // this replica's task and enough has come together.
 func (r *replica) attendChangelog(v *meta.View) {
 	l := r.changelog.get()
-	if l == nil || l.attempt == 0 || r.node.opts.Objects == nil || v.LogAttempt(r.id, r.node.opts.NodeID) != l.attempt {
+	if l == nil || l.attempt == 0 || r.node.opts.Objects == nil || v.LogAttempt(r.ID, r.node.opts.NodeID) != l.attempt {
 		return
 	}
 	if due, _ := r.logDue(l); !due || !r.node.ahead.ready(time.Now()) || !r.storing.CompareAndSwap(false, true) {
 		return
 	}
-	r.spawn(func() {
+	r.Spawn(func() {
 		defer r.storing.Store(false)
-		for r.ctx.Err() == nil {
+		for r.Ctx.Err() == nil {
 			more, err := r.storeAhead(l.attempt)
-			if err != nil && r.ctx.Err() == nil {
+			if err != nil && r.Ctx.Err() == nil {
 				r.metrics.ahead("failed")
-				r.logger.Warn("storing the log between two checkpoints", "error", err)
+				r.Logger.Warn("storing the log between two checkpoints", "error", err)
 			}
 			if !more {
 				return
@@ -126,11 +126,11 @@ func (r *replica) logDue(l *lineage) (due, aged bool) {
 // changelogLag is how much of the log is not stored yet.
 func (r *replica) changelogLag(l *lineage) (entries, bytes int64) {
 	next := l.next()
-	last, err := r.log.LastIndex()
+	last, err := r.Log.LastIndex()
 	if err != nil || last < next {
 		return 0, 0
 	}
-	return int64(last - next + 1), int64(r.log.BytesFrom(next))
+	return int64(last - next + 1), int64(r.Log.BytesFrom(next))
 }
 
 // storeAhead stores the next segment of the log, and says whether there may be more
@@ -140,12 +140,12 @@ func (r *replica) storeAhead(attempt uint64) (more bool, err error) {
 	select {
 	case n.ahead.slot <- struct{}{}:
 		defer func() { <-n.ahead.slot }()
-	case <-r.ctx.Done():
+	case <-r.Ctx.Done():
 		return false, nil
 	}
 	v, err := n.metaView()
 	l := r.changelog.get()
-	if err != nil || l == nil || l.attempt != attempt || v.LogAttempt(r.id, n.opts.NodeID) != attempt || !n.ahead.ready(time.Now()) {
+	if err != nil || l == nil || l.attempt != attempt || v.LogAttempt(r.ID, n.opts.NodeID) != attempt || !n.ahead.ready(time.Now()) {
 		return false, nil
 	}
 	due, aged := r.logDue(l)
@@ -157,17 +157,17 @@ func (r *replica) storeAhead(attempt uint64) (more bool, err error) {
 	if err != nil || !full && !aged {
 		return false, nil // a log that was cut: the next checkpoint sees it
 	}
-	ctx, cancel := context.WithTimeout(r.ctx, storeTimeout)
+	ctx, cancel := context.WithTimeout(r.Ctx, storeTimeout)
 	defer cancel()
 	ref, err := snapshot.PutSegment(ctx, s, snapshot.UploadOptions{Store: n.opts.Objects, Prefix: string(v.Cluster().ID), Attempt: attempt})
 	if err == nil {
 		err = failpoint.Err("cluster.changelog.ahead")
 	}
-	if r.ctx.Err() == nil {
+	if r.Ctx.Err() == nil {
 		n.ahead.ended(time.Now(), err)
 	}
 	if err != nil {
-		return false, fmt.Errorf("storing entries %d to %d of %s: %w", s.First, s.Last(), r.id, err)
+		return false, fmt.Errorf("storing entries %d to %d of %s: %w", s.First, s.Last(), r.ID, err)
 	}
 	r.metrics.ahead("stored")
 	return r.changelog.add(attempt, ref), nil

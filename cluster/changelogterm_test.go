@@ -29,13 +29,13 @@ func TestEntriesThatWereNotAppliedAreNotStored(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := &replica{}
-	r.log = l.Group(group)
+	r.Log = l.Group(group)
 	for i := uint64(1); i <= last; i++ {
 		e := &raft.Log{Index: i, Term: 2, Type: raft.LogCommand, Data: []byte("x")}
 		if i > applied {
 			e.Term = 3 // of its own office
 		}
-		if err := r.log.StoreLog(e); err != nil {
+		if err := r.Log.StoreLog(e); err != nil {
 			t.Fatal(err)
 		}
 	}

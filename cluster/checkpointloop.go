@@ -62,7 +62,7 @@ func (n *Node) attendCheckpoints(v *meta.View) {
 	replicas := slices.Collect(maps.Values(n.mu.replicas))
 	n.mu.Unlock()
 	for _, r := range replicas {
-		if r.damage.Load() == nil && r.raft != nil {
+		if r.damage.Load() == nil && r.Raft != nil {
 			r.attendChangelog(v)
 		}
 	}
@@ -71,12 +71,12 @@ func (n *Node) attendCheckpoints(v *meta.View) {
 		return
 	}
 	for _, r := range replicas {
-		s := v.CheckpointShard(c.Number, r.id)
+		s := v.CheckpointShard(c.Number, r.ID)
 		switch {
 		case s == nil:
 		case r.damage.Load() != nil:
 			n.missFromCheckpoint(r, c, s)
-		case r.raft != nil:
+		case r.Raft != nil:
 			r.attendCheckpoint(c, s)
 		}
 	}
@@ -89,7 +89,7 @@ func (n *Node) missFromCheckpoint(r *replica, c *meta.Checkpoint, s *meta.Checkp
 	}
 	n.spawn(func() { // the replica may not be running
 		defer r.telling.Store(false)
-		n.failUpload(n.ctx, c.Number, r.id, s.Attempt, "the replica of the uploader is damaged; it is rebuilt from its peers")
+		n.failUpload(n.ctx, c.Number, r.ID, s.Attempt, "the replica of the uploader is damaged; it is rebuilt from its peers")
 	})
 }
 
@@ -132,13 +132,13 @@ func (l *checkpointLead) step() {
 	n := l.node
 	for range maxSteps {
 		s := n.system.Load()
-		o, err := s.leading()
+		o, err := s.Leading()
 		if err != nil {
 			l.coordinator = nil
 			return
 		}
-		if l.coordinator == nil || l.term != o.term {
-			l.coordinator, l.term = checkpoint.New(), o.term
+		if l.coordinator == nil || l.term != o.Term {
+			l.coordinator, l.term = checkpoint.New(), o.Term
 		}
 		v, err := s.view()
 		if err != nil {

@@ -125,7 +125,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		}
 	}
 	for _, r := range c.node.runningReplicas() {
-		ch <- prometheus.MustNewConstMetric(queueDesc, prometheus.GaugeValue, float64(r.writes.queued()), r.id.String())
+		ch <- prometheus.MustNewConstMetric(queueDesc, prometheus.GaugeValue, float64(r.writes.queued()), r.ID.String())
 		r.collect(ch)
 	}
 }
@@ -134,7 +134,7 @@ var scrubbedDesc = gauge("keelstate_scrub_last_timestamp_seconds", "When the las
 
 // collect sends the figures of a replica's store and state machine.
 func (r *replica) collect(ch chan<- prometheus.Metric) {
-	label := r.id.String()
+	label := r.ID.String()
 	ch <- prometheus.MustNewConstMetric(scrubbedDesc, prometheus.GaugeValue, float64(r.scrubs.at.Load())/1e9, label)
 	if store, release, err := r.machine.Store(); err == nil {
 		stats := store.Stats()

@@ -6,30 +6,21 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
-	"slices"
-	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/keelstate/keelstate/cluster/internal/ancestry"
-	"github.com/keelstate/keelstate/cluster/transport"
+	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/vfs"
 )
 
+// excludedEpoch is above every epoch that comes from a clock. A peer that is
+// remembered with it is refused until it rejoins.
+const excludedEpoch = 1 << 52
+
 // Recovery from old copies. A majority of old copies could elect a leader that lacks
 // entries which a newer copy has applied, and the replicas would differ for good. So a
 // replica from a copy stands for election only if every voter finds its log up to date.
-
-const (
-	// recoveringKey holds, in a group's stable store, the JSON list of the nodes that
-	// were left out, and null once a leader has replicated to this replica.
-	recoveringKey = "Recovering"
-	// excludedEpoch is above every epoch that comes from a clock. A peer that is
-	// remembered with it is refused until it rejoins.
-	excludedEpoch = 1 << 52
-)
 
 // AcceptDataLoss makes the cluster accept a stopped node's data directory as it is,
 // although it is an old copy or its log was cut. Acknowledged writes may be lost.
@@ -74,7 +65,9 @@ func AcceptDataLoss(dir string, now time.Time, without ...base.NodeID) (err erro
 	return ancestry.Save(vfs.OS, dir, r)
 }
 
-func excluded(h ancestry.History) bool { return h.Epoch >= excludedEpoch && len(h.Boots) == 0 }
+func excluded(h ancestry.History) bool {
+	return h.Epoch >= excludedEpoch && len(h.Boots) == 0
+}
 
 // refuseFork stops the recovery if two accepted directories remember runs of a third
 // node that exclude each other. Old copies then ran as a cluster of their own, and the
@@ -110,76 +103,9 @@ func (n *Node) markRecovering(h ancestry.History) error {
 		if st.Tombstoned || st.ID == bootGroup {
 			continue
 		}
-		if err := n.log.Group(st.ID).Set([]byte(recoveringKey), mark); err != nil {
+		if err := n.log.Group(st.ID).Set([]byte(raftgroup.RecoveringKey), mark); err != nil {
 			return fmt.Errorf("marking %s as recovering: %w", st.ID, err)
 		}
 	}
 	return nil
-}
-
-// unanimous is the transport of a recovering replica.
-type unanimous struct {
-	*transport.Group
-	g         *group
-	without   []base.NodeID
-	recovered atomic.Bool
-	warned    moment
-}
-
-// raftTransport returns wire, made unanimous if the replica is recovering.
-func (g *group) raftTransport(wire *transport.Group) raft.Transport {
-	u := &unanimous{Group: wire, g: g}
-	if mark, err := g.log.Get([]byte(recoveringKey)); err != nil || json.Unmarshal(mark, &u.without) != nil || u.without == nil {
-		return wire
-	}
-	g.spawn(u.awaitLeader)
-	return u
-}
-
-// RequestPreVote counts a pre-vote as granted only if all other voters grant theirs.
-func (u *unanimous) RequestPreVote(id raft.ServerID, target raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if err := u.Group.RequestPreVote(id, target, req, resp); err != nil || !resp.Granted || u.recovered.Load() {
-		return err
-	}
-	resp.Granted = false
-	if u.g.startedRaft() == nil {
-		return nil
-	}
-	voters, _, err := u.g.voters()
-	resp.Granted = err == nil && !slices.ContainsFunc(voters, func(s raft.Server) bool { return s.ID != id && u.objects(s, req) })
-	return err
-}
-
-func (u *unanimous) objects(s raft.Server, req *raft.RequestPreVoteRequest) bool {
-	if s.ID == raft.ServerID(u.g.replica) || slices.Contains(u.without, base.NodeID(s.Address)) {
-		return false
-	}
-	var resp raft.RequestPreVoteResponse
-	err := u.Group.RequestPreVote(s.ID, s.Address, req, &resp)
-	if age, ever := u.warned.age(time.Now()); err != nil && (!ever || age > time.Minute) {
-		u.warned.set(time.Now())
-		u.g.logger.Warn("recovery from copies waits for a node whose copy may be newer; start it, "+
-			"or stop all nodes and repeat accept-data-loss with --without", "peer", string(s.Address), "error", err)
-	}
-	return err != nil || !resp.Granted
-}
-
-// awaitLeader ends the recovery once the replica holds an entry of a leader's own term,
-// and so everything that the leader was elected with.
-func (u *unanimous) awaitLeader() {
-	g := u.g
-	tick := time.NewTicker(g.opts.ElectionTimeout / 10)
-	defer tick.Stop()
-	for !u.recovered.Load() {
-		select {
-		case <-g.ctx.Done():
-			return
-		case <-tick.C:
-		}
-		if r := g.startedRaft(); r != nil && g.leaderNode() != "" {
-			s := r.Stats()
-			current := s["term"] == s["last_log_term"] || s["term"] == s["last_snapshot_term"]
-			u.recovered.Store(current && g.log.Set([]byte(recoveringKey), []byte("null")) == nil)
-		}
-	}
 }

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
 	"github.com/keelstate/keelstate/engine/state"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/raftfsm"
@@ -194,9 +195,9 @@ func (d *diskWatch) shed() {
 		return
 	}
 	if s := n.system.Load(); s != nil {
-		if _, err := s.leading(); err == nil {
+		if _, err := s.Leading(); err == nil {
 			for _, rec := range v.Nodes() {
-				if rec.DiskID != "" && d.handOver(&s.group, rec.ID) {
+				if rec.DiskID != "" && d.handOver(&s.Group, rec.ID) {
 					break
 				}
 			}
@@ -207,11 +208,11 @@ func (d *diskWatch) shed() {
 		if err != nil {
 			continue
 		}
-		if _, err := r.leading(); err != nil {
+		if _, err := r.Leading(); err != nil {
 			continue
 		}
 		for _, rep := range rec.Replicas {
-			if rep.Role == meta.RoleVoter && d.handOver(&r.group, rep.Node) {
+			if rep.Role == meta.RoleVoter && d.handOver(&r.Group, rep.Node) {
 				break
 			}
 		}
@@ -219,20 +220,20 @@ func (d *diskWatch) shed() {
 }
 
 // handOver tries to hand a group's office to a node that says it can take it.
-func (d *diskWatch) handOver(g *group, to base.NodeID) bool {
+func (d *diskWatch) handOver(g *raftgroup.Group, to base.NodeID) bool {
 	if to == d.node.opts.NodeID {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(d.node.ctx, g.opts.ElectionTimeout)
+	ctx, cancel := context.WithTimeout(d.node.ctx, d.node.opts.ElectionTimeout)
 	defer cancel()
 	if _, err := d.node.transport.Call(ctx, to, methodHello, nil); err != nil {
 		return false
 	}
-	g.logger.Info("handing over: the disk is nearly full", "to", string(to))
-	ctx, cancel = context.WithTimeout(d.node.ctx, configTimeout)
+	g.Logger.Info("handing over: the disk is nearly full", "to", string(to))
+	ctx, cancel = context.WithTimeout(d.node.ctx, raftgroup.ConfigTimeout)
 	defer cancel()
-	if err := g.transferTo(ctx, to); err != nil {
-		g.logger.Warn("handing over", "error", err)
+	if err := g.TransferTo(ctx, to); err != nil {
+		g.Logger.Warn("handing over", "error", err)
 		return false
 	}
 	return true

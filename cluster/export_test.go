@@ -45,7 +45,7 @@ func (n *Node) ProposeAs(g base.GroupID, revision base.Revision, req *raftfsm.Re
 	if err != nil {
 		return raftfsm.Result{}, err
 	}
-	out, err := r.command(r.ctx, raftfsm.AppendWrite(nil, r.machine.Header().ClockMs, revision, encoded))
+	out, err := r.command(r.Ctx, raftfsm.AppendWrite(nil, r.machine.Header().ClockMs, revision, encoded))
 	if err != nil {
 		return raftfsm.Result{}, err
 	}
@@ -100,7 +100,7 @@ func ForgetRaftLog(dir string, node base.NodeID, engine string) error {
 // what sends it to a node, as a request of this term that was delayed.
 func (n *Node) SystemSnapshot() (send func(to base.NodeID) error, err error) {
 	s := n.system.Load()
-	f := s.raft.Snapshot()
+	f := s.Raft.Snapshot()
 	if err := f.Error(); err != nil {
 		return nil, err
 	}
@@ -112,14 +112,14 @@ func (n *Node) SystemSnapshot() (send func(to base.NodeID) error, err error) {
 	if err != nil {
 		return nil, err
 	}
-	term := s.raft.CurrentTerm()
+	term := s.Raft.CurrentTerm()
 	return func(to base.NodeID) error {
 		args := &raft.InstallSnapshotRequest{
-			RPCHeader:       raft.RPCHeader{ProtocolVersion: 3, ID: []byte(s.replica), Addr: []byte(n.opts.NodeID)},
+			RPCHeader:       raft.RPCHeader{ProtocolVersion: 3, ID: []byte(s.Replica), Addr: []byte(n.opts.NodeID)},
 			SnapshotVersion: meta.Version, Term: term, Leader: []byte(n.opts.NodeID), LastLogIndex: meta.Index, LastLogTerm: meta.Term,
 			Configuration: raft.EncodeConfiguration(meta.Configuration), ConfigurationIndex: meta.ConfigurationIndex, Size: int64(len(data))}
 		var resp raft.InstallSnapshotResponse
-		err := s.wire.InstallSnapshot(raft.ServerID(base.MakeReplicaID(to, 1)), raft.ServerAddress(to), args, &resp, bytes.NewReader(data))
+		err := s.Wire.InstallSnapshot(raft.ServerID(base.MakeReplicaID(to, 1)), raft.ServerAddress(to), args, &resp, bytes.NewReader(data))
 		if err == nil && !resp.Success {
 			err = errors.New("refused")
 		}
@@ -139,7 +139,7 @@ func (n *Node) PreferredLeader(g base.GroupID) (base.NodeID, error) {
 // SystemVoters is how many voters the system group has by this node's newest
 // configuration.
 func (n *Node) SystemVoters() int {
-	voters, _, err := n.system.Load().voters()
+	voters, _, err := n.system.Load().Voters()
 	if err != nil {
 		return 0
 	}
@@ -150,7 +150,7 @@ func (n *Node) SystemVoters() int {
 // index of its log.
 func (n *Node) SystemState() (revision base.Revision, last uint64) {
 	s := n.system.Load()
-	last, _ = s.log.LastIndex()
+	last, _ = s.Log.LastIndex()
 	return s.store.Snapshot().Revision(), last
 }
 
@@ -167,12 +167,12 @@ func (n *Node) CutShardLog(ctx context.Context, g base.GroupID) error {
 // log to its end.
 func (n *Node) CompactSystem() error {
 	s := n.system.Load()
-	rc := s.raft.ReloadableConfig()
+	rc := s.Raft.ReloadableConfig()
 	rc.TrailingLogs = 0
-	if err := s.raft.ReloadConfig(rc); err != nil {
+	if err := s.Raft.ReloadConfig(rc); err != nil {
 		return err
 	}
-	return s.raft.Snapshot().Error()
+	return s.Raft.Snapshot().Error()
 }
 
 // NotedRevision is the revision of the metadata that a restart of this node would
@@ -204,20 +204,20 @@ func (n *Node) MetadataSum(ctx context.Context) (string, error) {
 }
 
 // Term is the term of this node's replica.
-func (n *Node) Term(id base.GroupID) uint64 { return n.groupForPoll(id).raft.CurrentTerm() }
+func (n *Node) Term(id base.GroupID) uint64 { return n.groupForPoll(id).Raft.CurrentTerm() }
 
 // FeelPulses looks at every group now, beside the look that goes on by itself.
 func (n *Node) FeelPulses() {
 	for _, g := range n.groups() {
-		g.feelPulse()
+		g.FeelPulse()
 	}
 }
 
 // PulsesSince fails while the main loop of a group has not answered since t.
 func (n *Node) PulsesSince(t time.Time) error {
 	for _, g := range n.groups() {
-		if at := g.pulse.loop.at.Load(); at == nil || at.Before(t) {
-			return fmt.Errorf("%s has not answered", g.id)
+		if age, ever := g.Pulse.Loop.Age(t); !ever || age > 0 {
+			return fmt.Errorf("%s has not answered", g.ID)
 		}
 	}
 	return nil
@@ -311,4 +311,18 @@ func (n *Node) ProposingRollback(g base.GroupID) (release func(), err error) {
 	}
 	r.rollback.members.Lock()
 	return r.rollback.members.Unlock, nil
+}
+
+// GrowLogTail has an isolated leader append entries that it cannot commit.
+func (n *Node) GrowLogTail(id base.GroupID, entries uint64) error {
+	g := n.groupForPoll(id)
+	var last raft.Future
+	for range entries {
+		last = g.Raft.Barrier(time.Minute)
+	}
+	err := g.Await(last)
+	if tail := g.Raft.LastIndex() - g.Raft.CommitIndex(); tail < entries {
+		return errors.Join(fmt.Errorf("the tail has %d entries", tail), err)
+	}
+	return nil
 }

@@ -270,7 +270,7 @@ func (n *Node) resumeFounding() {
 	if spec == nil || s == nil {
 		return
 	}
-	if _, err := s.leading(); err != nil {
+	if _, err := s.Leading(); err != nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, systemProposeTimeout)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/keelstate/keelstate/broadcast"
 	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/failpoint"
 	"github.com/keelstate/keelstate/keygroup"
@@ -37,7 +38,7 @@ func (n *Node) leadSystem(s *system, v *meta.View) {
 		}
 		warn("founding the cluster", err)
 	}
-	warn("changing the system group's members", s.reconcileMembers(s.wantedMembers(v), nil))
+	warn("changing the system group's members", s.ReconcileMembers(s.wantedMembers(v), nil))
 	warn("ending sessions", n.expireSessions(ctx, s))
 	warn("purging dropped states", n.purgeDropped(ctx, s, v))
 	warn("deleting the claimed checkpoint", n.deleteClaimed(v))
@@ -54,8 +55,8 @@ func (n *Node) expireSessions(ctx context.Context, s *system) error {
 	if err != nil {
 		return err
 	}
-	if err := s.awaitIn(ctx, s.raft.Apply(broadcast.EncodeTick(stamp), enqueueTimeout)); err != nil {
-		return classify(err)
+	if err := s.AwaitIn(ctx, s.Raft.Apply(broadcast.EncodeTick(stamp), raftgroup.EnqueueTimeout)); err != nil {
+		return raftgroup.Classify(err)
 	}
 	if g := s.graceUntil.Load(); g != nil && time.Now().Before(*g) {
 		return nil
@@ -112,17 +113,17 @@ const safeVoters = 3
 func (s *system) lacksVoters(v *meta.View) string {
 	var missing []string
 	wanted := 0
-	voters, _, err := s.voters()
+	voters, _, err := s.Voters()
 	if err != nil {
 		return err.Error()
 	}
 	for _, m := range s.wantedMembers(v) {
-		if !m.voter {
+		if !m.Voter {
 			continue
 		}
 		wanted++
-		if !slices.ContainsFunc(voters, func(srv raft.Server) bool { return srv.ID == m.id }) {
-			missing = append(missing, string(m.node))
+		if !slices.ContainsFunc(voters, func(srv raft.Server) bool { return srv.ID == m.ID }) {
+			missing = append(missing, string(m.Node))
 		}
 	}
 	if need := min(wanted, safeVoters); len(voters) < need {

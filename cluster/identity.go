@@ -8,12 +8,14 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/keelstate/keelstate/cluster/internal/ancestry"
+	"github.com/keelstate/keelstate/cluster/internal/datadir"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/failpoint"
 )
@@ -201,67 +203,33 @@ func (id *Identity) save(dir string) error {
 	}
 	raw = append(raw, '\n')
 	failpoint.Hit("cluster.identity.before-save")
-	if err := writeFileDurably(filepath.Join(dir, "IDENTITY"), raw); err != nil {
+	if err := datadir.WriteFileDurably(filepath.Join(dir, "IDENTITY"), raw); err != nil {
 		return err
 	}
 	failpoint.Hit("cluster.identity.before-copy")
-	err = writeFileDurably(filepath.Join(dir, identityCopy), raw)
+	err = datadir.WriteFileDurably(filepath.Join(dir, identityCopy), raw)
 	failpoint.Hit("cluster.identity.saved")
 	return err
 }
 
-// writeFileDurably replaces path by data: after a crash it holds the old bytes
-// or the new ones.
-func writeFileDurably(path string, data []byte) error {
-	tmp, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".tmp*")
-	if err != nil {
-		return fmt.Errorf("writing %s: %w", path, err)
-	}
-	defer os.Remove(tmp.Name()) // no longer there after the rename
-	if _, err = tmp.Write(data); err == nil {
-		err = tmp.Sync()
-	}
-	if cerr := tmp.Close(); err == nil {
-		err = cerr
-	}
-	if err == nil {
-		err = failpoint.Err("cluster.file.before-rename")
-	}
-	if err == nil {
-		err = os.Rename(tmp.Name(), path)
-	}
-	failpoint.Hit("cluster.file.before-dir-sync")
-	if err == nil {
-		err = syncDir(filepath.Dir(path))
-	}
-	if err != nil {
-		return fmt.Errorf("writing %s: %w", path, err)
-	}
-	return nil
+// Identity returns a copy of the node's identity.
+func (n *Node) Identity() Identity {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.mu.identity
 }
 
-// makeDirs makes a directory below root, and every name on the way to it durable:
-// a power loss would take what is flushed in it along with a name that is not, and
-// the Raft log may be cut by then (W2). The names may be of an earlier call that
-// died before it had synced them, so all are synced in any case.
-func makeDirs(root, dir string) error {
-	if err := os.MkdirAll(dir, 0o750); err != nil {
+// changeIdentity applies change to the identity and makes it durable before it
+// counts.
+func (n *Node) changeIdentity(change func(*Identity)) error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	next := n.mu.identity
+	next.Replicas = maps.Clone(next.Replicas)
+	change(&next)
+	if err := next.save(n.opts.DataDir); err != nil { // small, rare; under the lock so that two changes cannot cross
 		return err
 	}
-	for d := dir; d != root && d != filepath.Dir(d); {
-		d = filepath.Dir(d)
-		if err := syncDir(d); err != nil {
-			return fmt.Errorf("making %s durable: %w", dir, err)
-		}
-	}
+	n.mu.identity = next
 	return nil
-}
-
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	defer d.Close()
-	return d.Sync()
 }

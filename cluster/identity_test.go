@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelstate/keelstate/cluster/internal/datadir"
 	"github.com/keelstate/keelstate/internal/base"
 )
 
@@ -271,23 +272,23 @@ func TestWriteFileDurablyLeavesNothingBehind(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "F")
 	for _, s := range []string{"one", "two"} {
-		if err := writeFileDurably(path, []byte(s)); err != nil {
+		if err := datadir.WriteFileDurably(path, []byte(s)); err != nil {
 			t.Fatal(err)
 		}
 		if got, err := os.ReadFile(path); err != nil || string(got) != s {
 			t.Fatalf("%q, %v", got, err)
 		}
 	}
-	if err := writeFileDurably(filepath.Join(dir, "none", "F"), nil); err == nil {
+	if err := datadir.WriteFileDurably(filepath.Join(dir, "none", "F"), nil); err == nil {
 		t.Error("writing into a missing directory succeeded")
 	}
 	if err := os.Mkdir(filepath.Join(dir, "D"), 0o750); err != nil {
 		t.Fatal(err)
 	}
-	if err := writeFileDurably(filepath.Join(dir, "D"), nil); err == nil {
+	if err := datadir.WriteFileDurably(filepath.Join(dir, "D"), nil); err == nil {
 		t.Error("a directory was replaced")
 	}
-	if names, err := dirNames(dir); err != nil || len(names) != 2 {
+	if names, err := datadir.DirNames(dir); err != nil || len(names) != 2 {
 		t.Errorf("the directory holds %v, %v", names, err)
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/keelstate/keelstate/cluster/internal/datadir"
 )
 
 // TestIdlePace: what a node does when nothing happens follows its timeouts, within
@@ -28,11 +30,6 @@ func TestIdlePace(t *testing.T) {
 			t.Errorf("pings every %v with an election timeout of %v, want %v", got, election, want)
 		}
 	}
-	for check, want := range map[time.Duration]time.Duration{time.Second: 2 * time.Second, 5 * time.Second: 5 * time.Second, time.Hour: liveLimit / 4} {
-		if got := pulsePace(check); got != want {
-			t.Errorf("pulses every %v with looks every %v, want %v", got, check, want)
-		}
-	}
 }
 
 // TestReplacedFilesAreLookedForUntilGone: a look that finds no older files, or
@@ -40,7 +37,7 @@ func TestIdlePace(t *testing.T) {
 func TestReplacedFilesAreLookedForUntilGone(t *testing.T) {
 	parent := t.TempDir()
 	r := &replica{generation: 3, dir: filepath.Join(parent, "3")}
-	r.logger = slog.New(slog.DiscardHandler)
+	r.Logger = slog.New(slog.DiscardHandler)
 	r.node = &Node{remover: newTestRemover(t, t.TempDir(), false)}
 	for _, d := range []string{"1" + replacedSuffix, "2", "3", "4", "other"} {
 		if err := os.MkdirAll(filepath.Join(parent, d, "store-1"), 0o755); err != nil {
@@ -50,7 +47,7 @@ func TestReplacedFilesAreLookedForUntilGone(t *testing.T) {
 	if !r.removeReplaced() {
 		t.Error("all were removed, and it looks on")
 	}
-	names, err := dirNames(parent)
+	names, err := datadir.DirNames(parent)
 	if err != nil || len(names) != 3 || names[0] != "3" || names[1] != "4" || names[2] != "other" {
 		t.Errorf("left: %v, %v", names, err)
 	}

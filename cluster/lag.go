@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
 )
 
 // lag is how a replica stands to its leader. raft tells a follower no commit index
@@ -20,7 +22,7 @@ type lag struct {
 	// leaderLast is the end of the leader's log when it was last asked.
 	leaderLast atomic.Uint64
 	// heard is when a leader was last known; at first, when the replica was started.
-	heard moment
+	heard raftgroup.Moment
 	// first is what the leader held when it was first asked, 0 before; owned by
 	// watchLag.
 	first uint64
@@ -37,24 +39,24 @@ const leaderPatience = 20
 // watchLag compares the replica with its leader: often until it is level, and from
 // time to time after that.
 func (r *replica) watchLag() {
-	r.lag.heard.set(time.Now())
+	r.lag.heard.Set(time.Now())
 	for {
 		changed := r.node.changes.wait()
 		r.compare()
-		pause := levelLooks * r.opts.CheckInterval
+		pause := levelLooks * r.node.opts.CheckInterval
 		if !r.lag.level.Load() {
-			pause = r.opts.CheckInterval / levelLooks
+			pause = r.node.opts.CheckInterval / levelLooks
 		} else {
 			changed = nil
 		}
 		timer := time.NewTimer(pause)
 		select {
-		case <-r.ctx.Done():
+		case <-r.Ctx.Done():
 		case <-changed:
 		case <-timer.C:
 		}
 		timer.Stop()
-		if r.ctx.Err() != nil {
+		if r.Ctx.Err() != nil {
 			return
 		}
 	}
@@ -62,20 +64,20 @@ func (r *replica) watchLag() {
 
 // compare asks the leader for the end of its log.
 func (r *replica) compare() {
-	if _, err := r.leading(); err == nil {
-		r.lag.heard.set(time.Now())
+	if _, err := r.Leading(); err == nil {
+		r.lag.heard.Set(time.Now())
 		r.lag.leaderLast.Store(0)
 		r.lag.level.Store(true)
 		return
 	}
-	leader := r.leaderNode()
-	if leader == "" || leader == r.opts.NodeID {
+	leader := r.LeaderNode()
+	if leader == "" || leader == r.node.opts.NodeID {
 		return
 	}
-	r.lag.heard.set(time.Now())
-	ctx, cancel := context.WithTimeout(r.ctx, r.opts.ElectionTimeout)
+	r.lag.heard.Set(time.Now())
+	ctx, cancel := context.WithTimeout(r.Ctx, r.node.opts.ElectionTimeout)
 	defer cancel()
-	a, err := r.poll.Poll(ctx, leader, r.id)
+	a, err := r.Poll.Poll(ctx, leader, r.ID)
 	if err != nil || !a.Known {
 		return
 	}
@@ -92,9 +94,9 @@ func (r *replica) compare() {
 // progress is the last index up to which the replica has applied everything; level
 // says that this is all that raft gave to its state machine.
 func (r *replica) progress() (index uint64, level bool) {
-	given := r.raft.AppliedIndex()
+	given := r.Raft.AppliedIndex()
 	has, _ := r.machine.Applied()
-	if has >= r.log.NewestCommandAtOrBelow(given) { // the rest never reaches it
+	if has >= r.Log.NewestCommandAtOrBelow(given) { // the rest never reaches it
 		return max(has, given), true
 	}
 	return has, false
@@ -111,23 +113,23 @@ func (r *replica) progress() (index uint64, level bool) {
 func (r *replica) behind() string {
 	if r.lag.level.Load() {
 		has, _ := r.progress()
-		if newest := max(r.lag.leaderLast.Load(), r.raft.CommitIndex()); newest > has+r.opts.AppliedLagBound {
-			return fmt.Sprintf("replica of %s is %d entries behind", r.id, newest-has)
+		if newest := max(r.lag.leaderLast.Load(), r.Raft.CommitIndex()); newest > has+r.node.opts.AppliedLagBound {
+			return fmt.Sprintf("replica of %s is %d entries behind", r.ID, newest-has)
 		}
 		return ""
 	}
-	if _, err := r.leading(); err == nil {
+	if _, err := r.Leading(); err == nil {
 		return ""
 	}
-	if r.leaderNode() != "" {
-		return fmt.Sprintf("replica of %s is catching up with its leader", r.id)
+	if r.LeaderNode() != "" {
+		return fmt.Sprintf("replica of %s is catching up with its leader", r.ID)
 	}
-	age, started := r.lag.heard.age(time.Now())
-	if !started || age < leaderPatience*r.opts.ElectionTimeout {
-		return fmt.Sprintf("replica of %s has not heard of a leader yet", r.id)
+	age, started := r.lag.heard.Age(time.Now())
+	if !started || age < leaderPatience*r.node.opts.ElectionTimeout {
+		return fmt.Sprintf("replica of %s has not heard of a leader yet", r.ID)
 	}
 	if !r.node.connected() {
-		return fmt.Sprintf("replica of %s has heard of no leader, nor has any other group of this node", r.id)
+		return fmt.Sprintf("replica of %s has heard of no leader, nor has any other group of this node", r.ID)
 	}
 	return ""
 }
@@ -135,7 +137,7 @@ func (r *replica) behind() string {
 // connected says whether a group of this node hears of its leader.
 func (n *Node) connected() bool {
 	for _, g := range n.groups() {
-		if g.leaderNode() != "" {
+		if g.LeaderNode() != "" {
 			return true
 		}
 	}
@@ -148,8 +150,8 @@ func (r *replica) member() bool {
 	var servers []raft.Server
 	if index, conf := r.machine.Configuration(); index > 0 {
 		servers = raft.DecodeConfiguration(conf).Servers
-	} else if f := r.raft.GetConfiguration(); f.Error() == nil {
+	} else if f := r.Raft.GetConfiguration(); f.Error() == nil {
 		servers = f.Configuration().Servers
 	}
-	return slices.ContainsFunc(servers, func(s raft.Server) bool { return s.ID == raft.ServerID(r.replica) })
+	return slices.ContainsFunc(servers, func(s raft.Server) bool { return s.ID == raft.ServerID(r.Replica) })
 }

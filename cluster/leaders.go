@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
 	"github.com/keelstate/keelstate/internal/base"
 )
 
@@ -46,9 +47,9 @@ func (t *leaderTable) get(g base.GroupID) base.NodeID {
 func (n *Node) led() map[base.GroupID]uint64 {
 	out := map[base.GroupID]uint64{}
 	for _, g := range n.groups() {
-		if o := g.office.Load(); o != nil {
-			if _, err := g.leading(); err == nil {
-				out[g.id] = o.term
+		if o := g.Office.Load(); o != nil {
+			if _, err := g.Leading(); err == nil {
+				out[g.ID] = o.Term
 			}
 		}
 	}
@@ -56,13 +57,13 @@ func (n *Node) led() map[base.GroupID]uint64 {
 }
 
 // groups are the running groups of this node.
-func (n *Node) groups() []*group {
-	var out []*group
+func (n *Node) groups() []*raftgroup.Group {
+	var out []*raftgroup.Group
 	if s := n.system.Load(); s != nil {
-		out = append(out, &s.group)
+		out = append(out, &s.Group)
 	}
 	for _, r := range n.runningReplicas() {
-		out = append(out, &r.group)
+		out = append(out, &r.Group)
 	}
 	return out
 }
@@ -73,7 +74,7 @@ func (n *Node) runningReplicas() []*replica {
 	defer n.mu.Unlock()
 	out := make([]*replica, 0, len(n.mu.replicas))
 	for _, r := range n.mu.replicas {
-		if r.raft != nil {
+		if r.Raft != nil {
 			out = append(out, r)
 		}
 	}
@@ -157,8 +158,8 @@ func (n *Node) serveLeaders(_ context.Context, from base.NodeID, req []byte) ([]
 // leaderHint is the best guess of who leads a group.
 func (n *Node) leaderHint(g base.GroupID) base.NodeID {
 	for _, own := range n.groups() {
-		if own.id == g {
-			if l := own.leaderNode(); l != "" {
+		if own.ID == g {
+			if l := own.LeaderNode(); l != "" {
 				return l
 			}
 		}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/datadir"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/failpoint"
 	"github.com/keelstate/keelstate/raftfsm"
@@ -62,7 +63,7 @@ func (r *replica) linkBarrier(b raftfsm.Barrier) {
 	header := r.machine.Header()
 	finish, err := r.beginLinks(dir, files)
 	if err != nil {
-		r.logger.Warn("keeping a checkpoint's files", "checkpoint", b.Number, "error", err)
+		r.Logger.Warn("keeping a checkpoint's files", "checkpoint", b.Number, "error", err)
 		return
 	}
 	l := &r.linked
@@ -75,7 +76,7 @@ func (r *replica) linkBarrier(b raftfsm.Barrier) {
 		l.here = append(l.here, b.Number)
 	}
 	l.mu.Unlock()
-	r.spawn(func() {
+	r.Spawn(func() {
 		defer func() {
 			l.mu.Lock()
 			delete(l.making, b.Number)
@@ -84,7 +85,7 @@ func (r *replica) linkBarrier(b raftfsm.Barrier) {
 		err := finish()
 		m := manifestOf(header, r.node.opts.Driver.Name())
 		if err == nil {
-			m.Files, err = snapshot.HashFiles(r.ctx, files, r.snaps.hashes)
+			m.Files, err = snapshot.HashFiles(r.Ctx, files, r.snaps.hashes)
 		}
 		var raw []byte
 		if err == nil {
@@ -92,12 +93,12 @@ func (r *replica) linkBarrier(b raftfsm.Barrier) {
 		}
 		if err == nil {
 			failpoint.Hit("cluster.links.before-manifest")
-			err = writeFileDurably(filepath.Join(dir, preparedManifest), raw)
+			err = datadir.WriteFileDurably(filepath.Join(dir, preparedManifest), raw)
 		}
-		if err != nil && r.ctx.Err() == nil {
-			r.logger.Warn("keeping a checkpoint's files", "checkpoint", b.Number, "error", err)
+		if err != nil && r.Ctx.Err() == nil {
+			r.Logger.Warn("keeping a checkpoint's files", "checkpoint", b.Number, "error", err)
 			if err := os.RemoveAll(dir); err != nil {
-				r.logger.Warn("removing what was not kept", "checkpoint", b.Number, "error", err)
+				r.Logger.Warn("removing what was not kept", "checkpoint", b.Number, "error", err)
 			}
 		}
 	})
@@ -121,7 +122,7 @@ func keepsLinks(c *meta.Checkpoint) bool {
 // beginLinks fixes the present instant. What an attempt before a crash has left of
 // the same barrier goes.
 func (r *replica) beginLinks(dir, files string) (finish func() error, err error) {
-	if err := errors.Join(os.RemoveAll(dir), makeDirs(r.node.opts.DataDir, dir)); err != nil {
+	if err := errors.Join(os.RemoveAll(dir), datadir.MakeDirs(r.node.opts.DataDir, dir)); err != nil {
 		return nil, err
 	}
 	store, release, err := r.machine.Store()
@@ -139,9 +140,9 @@ func (r *replica) removeEndedLinks(v *meta.View) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.listed {
-		names, err := dirNames(r.dir)
+		names, err := datadir.DirNames(r.dir)
 		if err != nil {
-			r.logger.Warn("looking for files that checkpoints keep", "error", err)
+			r.Logger.Warn("looking for files that checkpoints keep", "error", err)
 			return
 		}
 		for _, name := range names {
@@ -164,7 +165,7 @@ func (r *replica) removeEndedLinks(v *meta.View) {
 		return
 	}
 	l.removing = true
-	r.spawn(func() { r.removeLinks(gone) })
+	r.Spawn(func() { r.removeLinks(gone) })
 }
 
 // removeLinks removes what is kept for checkpoints. It takes its time beside the
@@ -173,7 +174,7 @@ func (r *replica) removeLinks(gone []uint64) {
 	var left []uint64
 	for _, n := range gone {
 		if err := r.node.remover.remove(r.linkedDir(n)); err != nil {
-			r.logger.Warn("removing what a checkpoint kept", "checkpoint", n, "error", err)
+			r.Logger.Warn("removing what a checkpoint kept", "checkpoint", n, "error", err)
 			left = append(left, n)
 		}
 	}
@@ -227,7 +228,7 @@ func (r *replica) prepareFromLinks(ctx context.Context, op *meta.Rollback, cut *
 	if err != nil {
 		return nil, err
 	}
-	if m.Group != r.id || m.Birth != r.birth || m.Range != r.rng || m.Engine != r.node.opts.Driver.Name() ||
+	if m.Group != r.ID || m.Birth != r.birth || m.Range != r.rng || m.Engine != r.node.opts.Driver.Name() ||
 		m.Index != cut.Index || m.Term != cut.Term || m.Sequence != cut.Sequence || m.ClockMs != cut.ClockMs {
 		return nil, fmt.Errorf("what is kept here is of index %d of term %d, the checkpoint is of %d of %d", m.Index, m.Term, cut.Index, cut.Term)
 	}
@@ -235,7 +236,7 @@ func (r *replica) prepareFromLinks(ctx context.Context, op *meta.Rollback, cut *
 	if err := os.RemoveAll(files); err != nil {
 		return nil, err
 	}
-	progress := r.node.fetches.begin(fetchKey{r.id, op.ID}, m.Bytes(), r.metrics)
+	progress := r.node.fetches.begin(fetchKey{r.ID, op.ID}, m.Bytes(), r.metrics)
 	src := linkedSource{dir: kept, stored: r.storedFiles(m, nil)}
 	err = snapshot.Fetch(ctx, src, m, files, snapshot.FetchOptions{Parallel: storeFetches / maxPreparing, ReuseDirs: []string{kept},
 		Read: r.snaps.hashes, ReadWithin: linksBelieved, Progress: progress.note})

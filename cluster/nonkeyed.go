@@ -28,22 +28,22 @@ type systemGroup struct{ s *system }
 
 func (g systemGroup) View() (*meta.View, error)                    { return g.s.view() }
 func (g systemGroup) Sync(ctx context.Context) (*meta.View, error) { return g.s.sync(ctx) }
-func (g systemGroup) HasLeader() bool                              { return g.s.leaderNode() != "" }
+func (g systemGroup) HasLeader() bool                              { return g.s.LeaderNode() != "" }
 
 func (g systemGroup) AtLeader(ctx context.Context, msg []byte) (answer []byte, err error) {
 	call := func(leader base.NodeID) (err error) {
 		answer, err = g.s.node.transport.Call(ctx, leader, methodNonKeyed, msg)
 		return err
 	}
-	err = g.s.withLeader(ctx, func() error { return call(g.s.opts.NodeID) }, call)
+	err = g.s.withLeader(ctx, func() error { return call(g.s.node.opts.NodeID) }, call)
 	return answer, err
 }
 
 func (g systemGroup) Admit(adds bool) error {
 	if disk := &g.s.node.disk; adds && disk.low.Load() {
-		return &base.Error{Cause: base.ErrDiskFull, Ordinal: -1, RetryAfter: spaceInterval, Hint: fmt.Sprintf("node %s: %s", g.s.opts.NodeID, disk.sick())}
+		return &base.Error{Cause: base.ErrDiskFull, Ordinal: -1, RetryAfter: spaceInterval, Hint: fmt.Sprintf("node %s: %s", g.s.node.opts.NodeID, disk.sick())}
 	}
-	_, err := g.s.leading()
+	_, err := g.s.Leading()
 	return err
 }
 
@@ -53,7 +53,7 @@ func (g systemGroup) Propose(ctx context.Context, txn broadcast.Txn) (broadcast.
 
 // Publish appends an entry that changes nothing. Raft sends its commit index only with
 // entries, or after CommitTimeout, which is also what remains if this one fails.
-func (g systemGroup) Publish() { g.s.raft.Apply(broadcast.EncodeTick(0), time.Millisecond) }
+func (g systemGroup) Publish() { g.s.Raft.Apply(broadcast.EncodeTick(0), time.Millisecond) }
 
 // nonKeyedLoop does the system leader's part for non-keyed state: it stages what a
 // rollback brings back, and removes what is no longer needed.
@@ -75,7 +75,7 @@ func (n *Node) nonKeyedLoop(s *system) {
 
 func (n *Node) tendNonKeyed(s *system) error {
 	v, err := s.view()
-	if _, notLeader := s.leading(); notLeader != nil || err != nil || v.Cluster() == nil {
+	if _, notLeader := s.Leading(); notLeader != nil || err != nil || v.Cluster() == nil {
 		return nil
 	}
 	if txn := nonkeyed.SweepTxn(v); !meta.Empty(txn) {

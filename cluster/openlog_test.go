@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/keelstate/keelstate/cluster/internal/datadir"
 	"github.com/keelstate/keelstate/cluster/raftlog"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/vfs"
@@ -196,7 +197,7 @@ func TestRaftLogThatCannotBeKeptAsideStopsTheNode(t *testing.T) {
 			if id := k.node().mu.identity; id.Rejoin || id.RaftLog == "" {
 				t.Fatalf("the identity has forgotten a log that is still there: %+v", id)
 			}
-			names, err := dirNames(k.raftlog())
+			names, err := datadir.DirNames(k.raftlog())
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -191,7 +191,7 @@ func (n *Node) ownProgress(operation uint64) []replicaProgress {
 	if v, err := n.metaView(); err == nil && v.RestoreUnderWay() != nil {
 		if op, _, err := v.FoundingOperation(); err == nil && op.ID == operation {
 			for _, r := range n.runningReplicas() {
-				at(r.id).Whole = true // what it is made of is behind it
+				at(r.ID).Whole = true // what it is made of is behind it
 			}
 			n.restores.stuck(func(g base.GroupID, f *failedSeed) {
 				at(g).Stuck = &StuckRestore{Group: g, Node: n.opts.NodeID, Fault: f.fault, Detail: f.text, Age: time.Since(f.at)}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/raftfsm"
 )
@@ -30,8 +31,6 @@ const (
 	worthwhileBytes = 256 << 10
 	// maxLinger bounds the wait for requests that are on their way (see pace).
 	maxLinger = 500 * time.Microsecond
-	// enqueueTimeout bounds the wait for raft's own queue.
-	enqueueTimeout = 2 * time.Second
 )
 
 // pendingWrite is one request that waits to be proposed or applied.
@@ -206,7 +205,7 @@ func (p *proposer) batch() {
 		}
 		entry := raftfsm.AppendWrite(nil, stamp, revision, requests...)
 		p.metrics.entry(len(writes), len(entry))
-		p.inFlight <- proposed{future: p.propose(entry, enqueueTimeout), writes: writes, at: time.Now()}
+		p.inFlight <- proposed{future: p.propose(entry, raftgroup.EnqueueTimeout), writes: writes, at: time.Now()}
 	}
 }
 
@@ -216,7 +215,7 @@ func (p *proposer) complete() {
 		err := p.await(e.future)
 		p.landed(len(e.writes), time.Since(e.at))
 		if err != nil {
-			answerAll(e.writes, classify(err))
+			answerAll(e.writes, raftgroup.Classify(err))
 			continue
 		}
 		out, ok := e.future.Response().(*raftfsm.Outcome)

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-
 	"pgregory.net/rapid"
 
+	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/raftfsm"
 )
@@ -500,12 +500,12 @@ var raftErrors = []struct {
 
 // CL4, W8.
 func TestClassifyTable(t *testing.T) {
-	if classify(nil) != nil {
+	if raftgroup.Classify(nil) != nil {
 		t.Error("no error was classified as one")
 	}
 	for _, c := range raftErrors {
 		for _, err := range []error{c.err, fmt.Errorf("wrapped: %w", c.err)} {
-			got := classify(err)
+			got := raftgroup.Classify(err)
 			if base.SentinelOf(got) != c.want || base.OutcomeOf(got) != c.outcome {
 				t.Errorf("%v: %v (%s), want %v (%s)", err, got, base.OutcomeOf(got), c.want, c.outcome)
 			}

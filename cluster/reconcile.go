@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
 	"github.com/keelstate/keelstate/cluster/transport"
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/internal/base"
@@ -163,9 +164,9 @@ func (n *Node) reconcileShard(rec *meta.Shard, self *meta.Replica) (changed bool
 		return have != nil
 	}
 	n.setReplica(rec.ID, r)
-	if r.raft != nil {
-		r.spawn(r.checkLoop)
-		r.spawn(r.watchLag)
+	if r.Raft != nil {
+		r.Spawn(r.checkLoop)
+		r.Spawn(r.watchLag)
 	}
 	return true
 }
@@ -210,7 +211,7 @@ func (n *Node) checkLoop() {
 		s := n.system.Load()
 		n.renewOwnRecord(s, v)
 		n.withdrawRejoin(s, v)
-		if _, err := s.leading(); err == nil {
+		if _, err := s.Leading(); err == nil {
 			n.leadSystem(s, v)
 		}
 		if err := s.snapshotIfLarge(); err != nil {
@@ -223,11 +224,11 @@ func (n *Node) checkLoop() {
 // checkLoop looks after one running replica, beside the others: a peer that
 // does not answer holds up only what waits for it.
 func (r *replica) checkLoop() {
-	tick := time.NewTicker(r.opts.CheckInterval)
+	tick := time.NewTicker(r.node.opts.CheckInterval)
 	defer tick.Stop()
 	for {
 		select {
-		case <-r.ctx.Done():
+		case <-r.Ctx.Done():
 			return
 		case <-tick.C:
 		}
@@ -245,52 +246,52 @@ func founding(v *meta.View) bool { return v.FoundingUnderWay() }
 func (r *replica) check(v *meta.View) {
 	r.findStale()
 	if err := r.snapshotIfLarge(); err != nil {
-		r.logger.Warn("taking a snapshot", "error", err)
+		r.Logger.Warn("taking a snapshot", "error", err)
 	}
 	if r.machine.Header().Undropped > 0 {
 		// The space of dropped states is given back once their drop is durable.
 		r.purging = purgeRounds
 		if err := r.flush(); err != nil {
-			r.logger.Warn("flushing for dropped states", "error", err)
+			r.Logger.Warn("flushing for dropped states", "error", err)
 		}
 	}
 	if _, err := r.machine.DurableIndex(); err != nil {
-		r.logger.Warn("reading the durable index", "error", err)
+		r.Logger.Warn("reading the durable index", "error", err)
 	}
-	if age, marked := r.hashedAt.age(time.Now()); marked && age > markKept {
-		r.hashedAt.clear()
+	if age, marked := r.hashedAt.Age(time.Now()); marked && age > markKept {
+		r.hashedAt.Clear()
 		r.machine.ReleaseMarks()
 	}
 	r.checkExpiry()
 	if !r.alone && r.lag.level.Load() && r.ready() == "" {
 		r.alone = r.removeReplaced()
 	}
-	o, err := r.leading()
+	o, err := r.Leading()
 	if err != nil {
 		r.balanceSince = time.Time{}
 		return
 	}
-	polled := r.pollMembers()
+	polled := r.PollMembers()
 	r.steerClock(o, polled)
 	if err := r.forget(v); err != nil {
-		r.logger.Debug("forgetting sessions", "error", err)
+		r.Logger.Debug("forgetting sessions", "error", err)
 	}
-	if err := r.declareAll(r.ctx, v); err != nil {
-		r.logger.Debug("declaring states", "error", err)
+	if err := r.declareAll(r.Ctx, v); err != nil {
+		r.Logger.Debug("declaring states", "error", err)
 	}
 	if err := r.drop(v); err != nil {
-		r.logger.Debug("dropping states", "error", err)
+		r.Logger.Debug("dropping states", "error", err)
 	}
 	if r.purging > 0 {
 		// An idle shard needs an entry for it, on every replica.
 		r.purging--
-		if _, err := r.command(r.ctx, raftfsm.AppendTick(nil, o.clock.NowMs())); err != nil {
-			r.logger.Debug("purging dropped states", "error", err)
+		if _, err := r.command(r.Ctx, raftfsm.AppendTick(nil, o.Clock.NowMs())); err != nil {
+			r.Logger.Debug("purging dropped states", "error", err)
 		}
 	}
-	if rec := v.Shard(r.id); rec != nil {
+	if rec := v.Shard(r.ID); rec != nil {
 		if err := r.changeMembers(rec, polled); err != nil {
-			r.logger.Warn("changing the members", "error", err)
+			r.Logger.Warn("changing the members", "error", err)
 		}
 		if r.machine.Header().Fence == 0 { // who leads then leads for a reason
 			r.balance(rec, polled)
@@ -309,7 +310,7 @@ func (r *replica) changeMembers(rec *meta.Shard, polled map[raft.ServerID]transp
 	if r.machine.Header().Fence != 0 {
 		return nil
 	}
-	return r.reconcileMembers(membersOf(rec), polled)
+	return r.ReconcileMembers(raftgroup.MembersOf(rec), polled)
 }
 
 // purgeRounds is for how many looks the leader goes on with ticks after its own
@@ -322,16 +323,16 @@ const purgeRounds = 5
 func (r *replica) snapshotIfLarge() error {
 	// What is kept for a slow follower must not call for a snapshot again and
 	// again: only growth does.
-	grown := r.log.Bytes() >= r.keptBytes.Load()+r.opts.LogMaxBytes-r.opts.LogKeepBytes
-	if r.log.Bytes() < r.opts.LogMaxBytes || !grown || !r.snapping.CompareAndSwap(false, true) {
+	grown := r.Log.Bytes() >= r.keptBytes.Load()+r.node.opts.LogMaxBytes-r.node.opts.LogKeepBytes
+	if r.Log.Bytes() < r.node.opts.LogMaxBytes || !grown || !r.snapping.CompareAndSwap(false, true) {
 		return nil
 	}
-	r.spawn(func() {
+	r.Spawn(func() {
 		defer r.snapping.Store(false)
-		if _, err := r.takeSnapshot(r.ctx, r.opts.LogKeepBytes); err != nil && r.ctx.Err() == nil {
-			r.logger.Warn("taking a snapshot", "error", err)
+		if _, err := r.takeSnapshot(r.Ctx, r.node.opts.LogKeepBytes); err != nil && r.Ctx.Err() == nil {
+			r.Logger.Warn("taking a snapshot", "error", err)
 		}
-		r.keptBytes.Store(r.log.Bytes())
+		r.keptBytes.Store(r.Log.Bytes())
 	})
 	return nil
 }
@@ -342,19 +343,19 @@ func (r *replica) takeSnapshot(ctx context.Context, keep uint64) (uint64, error)
 	if err := r.flush(); err != nil {
 		return 0, err
 	}
-	rc := r.reloadable(r.log, keep)
-	if slow, ok := r.slowest(); ok && r.log.BytesFrom(slow+1) <= r.opts.LogHardBytes {
-		if last, err := r.log.LastIndex(); err == nil && last > slow {
+	rc := r.Reloadable(r.Log, keep)
+	if slow, ok := r.slowest(); ok && r.Log.BytesFrom(slow+1) <= r.node.opts.LogHardBytes {
+		if last, err := r.Log.LastIndex(); err == nil && last > slow {
 			// raft counts from the last entry at the time of the cut: leave room
 			// for what is written until then, as far as the bound allows.
-			most := r.reloadable(r.log, r.opts.LogHardBytes).TrailingLogs
+			most := r.Reloadable(r.Log, r.node.opts.LogHardBytes).TrailingLogs
 			rc.TrailingLogs = max(rc.TrailingLogs, min(2*(last-slow), most))
 		}
 	}
-	if err := r.raft.ReloadConfig(rc); err != nil {
+	if err := r.Raft.ReloadConfig(rc); err != nil {
 		return 0, err
 	}
-	if err := r.awaitIn(ctx, r.raft.Snapshot()); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
+	if err := r.AwaitIn(ctx, r.Raft.Snapshot()); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
 		return 0, err
 	}
 	return r.machine.DurableIndex()
@@ -372,11 +373,11 @@ func (r *replica) flush() error {
 // slowest is the lowest last index of the voters and learners that answer now;
 // only a leader knows.
 func (r *replica) slowest() (uint64, bool) {
-	if _, err := r.leading(); err != nil {
+	if _, err := r.Leading(); err != nil {
 		return 0, false
 	}
 	low, any := uint64(0), false
-	for _, a := range r.pollMembers() {
+	for _, a := range r.PollMembers() {
 		if !any || a.LastIndex < low {
 			low, any = a.LastIndex, true
 		}
@@ -385,9 +386,9 @@ func (r *replica) slowest() (uint64, bool) {
 }
 
 // steerClock polls a quorum's clocks for the shard clock (W5).
-func (r *replica) steerClock(o *office, answers map[raft.ServerID]transport.TermAnswer) {
-	defer o.clockPoll.done.Store(true)
-	voters, self, err := r.voters()
+func (r *replica) steerClock(o *raftgroup.Office, answers map[raft.ServerID]transport.TermAnswer) {
+	defer o.ClockPoll.Done.Store(true)
+	voters, self, err := r.Voters()
 	if err != nil {
 		return
 	}
@@ -400,8 +401,8 @@ func (r *replica) steerClock(o *office, answers map[raft.ServerID]transport.Term
 			readings = append(readings, a.WallClock/int64(time.Millisecond))
 		}
 	}
-	if target, ok := agreedClock(readings, len(voters)/2+1); ok {
-		o.clock.Steer(target)
+	if target, ok := raftgroup.AgreedClock(readings, len(voters)/2+1); ok {
+		o.Clock.Steer(target)
 	}
 }
 
@@ -425,7 +426,7 @@ func (r *replica) forget(v *meta.View) error {
 	for i, e := range ended {
 		ids[i] = e.ID
 	}
-	_, err := r.command(r.ctx, raftfsm.AppendForget(nil, ended[len(ended)-1].Revision, ids))
+	_, err := r.command(r.Ctx, raftfsm.AppendForget(nil, ended[len(ended)-1].Revision, ids))
 	return err
 }
 
@@ -453,7 +454,7 @@ func (r *replica) forgetDead() error {
 			gone = append(gone, id)
 		}
 	}
-	_, err = r.command(r.ctx, raftfsm.AppendForget(nil, v.Revision(), gone))
+	_, err = r.command(r.Ctx, raftfsm.AppendForget(nil, v.Revision(), gone))
 	return err
 }
 
@@ -469,14 +470,14 @@ func (r *replica) drop(v *meta.View) error {
 	if len(ids) == 0 {
 		return nil
 	}
-	_, err := r.command(r.ctx, raftfsm.AppendDrop(nil, ids))
+	_, err := r.command(r.Ctx, raftfsm.AppendDrop(nil, ids))
 	return err
 }
 
 // balance hands the office to the preferred leader once that one has been
 // healthy and level for a while.
 func (r *replica) balance(rec *meta.Shard, polled map[raft.ServerID]transport.TermAnswer) {
-	if rec.PreferredLeader == "" || rec.PreferredLeader == r.opts.NodeID {
+	if rec.PreferredLeader == "" || rec.PreferredLeader == r.node.opts.NodeID {
 		r.balanceSince = time.Time{}
 		return
 	}
@@ -486,7 +487,7 @@ func (r *replica) balance(rec *meta.Shard, polled map[raft.ServerID]transport.Te
 			to = &rec.Replicas[i]
 		}
 	}
-	last, err := r.log.LastIndex()
+	last, err := r.Log.LastIndex()
 	if to == nil || err != nil {
 		return
 	}
@@ -498,22 +499,22 @@ func (r *replica) balance(rec *meta.Shard, polled map[raft.ServerID]transport.Te
 	switch {
 	case r.balanceSince.IsZero():
 		r.balanceSince = time.Now()
-	case time.Since(r.balanceSince) >= r.opts.BalanceDelay:
+	case time.Since(r.balanceSince) >= r.node.opts.BalanceDelay:
 		r.balanceSince = time.Time{}
-		ctx, cancel := context.WithTimeout(r.ctx, r.opts.ElectionTimeout)
+		ctx, cancel := context.WithTimeout(r.Ctx, r.node.opts.ElectionTimeout)
 		_, err := r.node.transport.Call(ctx, to.Node, methodHello, nil)
 		cancel()
 		if err != nil { // it drains, or cannot be reached: not now
 			return
 		}
-		if st, err := r.node.groupStatusOf(to.Node, r.id); err != nil || st.DamageFound {
+		if st, err := r.node.groupStatusOf(to.Node, r.ID); err != nil || st.DamageFound {
 			return
 		}
-		r.logger.Info("handing over to the preferred leader", "to", string(to.Node))
-		ctx, cancel = context.WithTimeout(r.ctx, configTimeout)
+		r.Logger.Info("handing over to the preferred leader", "to", string(to.Node))
+		ctx, cancel = context.WithTimeout(r.Ctx, raftgroup.ConfigTimeout)
 		defer cancel()
-		if err := r.transferTo(ctx, to.Node); err != nil {
-			r.logger.Warn("handing over", "error", err)
+		if err := r.TransferTo(ctx, to.Node); err != nil {
+			r.Logger.Warn("handing over", "error", err)
 		}
 	}
 }

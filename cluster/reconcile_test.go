@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/datadir"
 	"github.com/keelstate/keelstate/internal/base"
 )
 
@@ -19,7 +20,7 @@ func TestRecordOlderThanWhatTheNodeDidAsksForNothing(t *testing.T) {
 	if len(n.mu.replicas) != 0 {
 		t.Fatal("the node opened a replica of an older generation")
 	}
-	if names, err := dirNames(n.opts.DataDir); err != nil || len(names) != 0 {
+	if names, err := datadir.DirNames(n.opts.DataDir); err != nil || len(names) != 0 {
 		t.Fatalf("the directory holds %v, %v", names, err)
 	}
 }

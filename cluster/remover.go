@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/keelstate/keelstate/cluster/internal/datadir"
 	"github.com/keelstate/keelstate/internal/failpoint"
 )
 
@@ -45,7 +46,7 @@ type remover struct {
 // newRemover finds in dir what an earlier process has not come to.
 func newRemover(dir string, logger *slog.Logger, hurry func() bool) (*remover, error) {
 	m := &remover{dir: dir, logger: logger, hurry: hurry, some: make(chan struct{}, 1)}
-	names, err := dirNames(dir)
+	names, err := datadir.DirNames(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("looking for what is to be removed: %w", err)
 	}

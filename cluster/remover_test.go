@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/keelstate/keelstate/cluster/internal/datadir"
 )
 
 // trees makes count directories below dir, each with a directory in it and two files of size bytes.
@@ -36,7 +38,7 @@ func trees(t *testing.T, dir string, count, size int) []string {
 
 func entries(t *testing.T, dir string) int {
 	t.Helper()
-	names, err := dirNames(dir)
+	names, err := datadir.DirNames(dir)
 	if err != nil && !os.IsNotExist(err) {
 		t.Fatal(err)
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path/filepath"
 
+	"github.com/keelstate/keelstate/cluster/internal/datadir"
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/failpoint"
@@ -22,8 +23,8 @@ import (
 // markStale asks for the replica to be opened again, once.
 func (r *replica) markStale(why string) {
 	if r.stale.CompareAndSwap(nil, &why) {
-		r.logger.Warn("the replica's store has to be opened again", "cause", why)
-		r.node.metrics.reopened.WithLabelValues(r.id.String()).Inc()
+		r.Logger.Warn("the replica's store has to be opened again", "cause", why)
+		r.node.metrics.reopened.WithLabelValues(r.ID.String()).Inc()
 		r.node.poke()
 	}
 }
@@ -44,7 +45,7 @@ func (r *replica) findStale() {
 // endStale closes the replica; its files stay as they are.
 func (r *replica) endStale() error {
 	if err := r.close(); err != nil {
-		r.node.logger.Warn("closing a replica that is opened again", "group", r.id.String(), "error", err)
+		r.node.logger.Warn("closing a replica that is opened again", "group", r.ID.String(), "error", err)
 	}
 	return nil
 }
@@ -77,13 +78,13 @@ func (r *replica) startAnew(cause error) (string, error) {
 	var index uint64
 	if manifest != nil {
 		index = rmeta.Index
-		if err := snapshot.Verify(r.ctx, files, manifest); r.ctx.Err() != nil {
-			return "", fmt.Errorf("verifying the snapshot at %d: %w", index, r.ctx.Err()) // the node stops: no damage
+		if err := snapshot.Verify(r.Ctx, files, manifest); r.Ctx.Err() != nil {
+			return "", fmt.Errorf("verifying the snapshot at %d: %w", index, r.Ctx.Err()) // the node stops: no damage
 		} else if err != nil {
 			return lacks(fmt.Errorf("the snapshot at %d: %w", index, err))
 		}
 	}
-	first, err := r.log.FirstIndex()
+	first, err := r.Log.FirstIndex()
 	if err != nil {
 		return lacks(err)
 	}
@@ -94,11 +95,11 @@ func (r *replica) startAnew(cause error) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	r.logger.Warn("the store cannot be opened; it is built again from the replica's own snapshot and log",
+	r.Logger.Warn("the store cannot be opened; it is built again from the replica's own snapshot and log",
 		"cause", cause, "snapshot", index, "logFrom", first, "store", name)
-	r.node.metrics.rebuilt.WithLabelValues(r.id.String()).Inc()
+	r.node.metrics.rebuilt.WithLabelValues(r.ID.String()).Inc()
 	failpoint.Hit("cluster.anew.before-current")
-	if err := writeFileDurably(filepath.Join(r.dir, currentFile), []byte(name+"\n")); err != nil {
+	if err := datadir.WriteFileDurably(filepath.Join(r.dir, currentFile), []byte(name+"\n")); err != nil {
 		return "", errors.Join(err, cause)
 	}
 	failpoint.Hit("cluster.anew.after-current")
@@ -109,7 +110,7 @@ func (r *replica) startAnew(cause error) (string, error) {
 // snapshot, a rollback, or anew: one that no store of the replica has. What a crash
 // leaves of it goes when the replica is opened (removeOldStores).
 func (r *replica) nextStore() (string, error) {
-	names, err := dirNames(r.dir)
+	names, err := datadir.DirNames(r.dir)
 	if err != nil {
 		return "", fmt.Errorf("looking for stores: %w", err)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/keelstate/keelstate/broadcast"
 	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
 	"github.com/keelstate/keelstate/internal/base"
 )
 
@@ -132,13 +133,13 @@ func replaceReplica(v *meta.View, d damageReport) (broadcast.Txn, error) {
 // wantedMembers are the members that the system group should have: every
 // admitted node under its newest generation, the first maxSystemVoters of them
 // (in the order of their ids) as voters.
-func (s *system) wantedMembers(v *meta.View) []member {
-	var out []member
+func (s *system) wantedMembers(v *meta.View) []raftgroup.Member {
+	var out []raftgroup.Member
 	for _, rec := range v.Nodes() {
 		if rec.DiskID == "" || rec.State == meta.NodeRemoved {
 			continue
 		}
-		out = append(out, member{id: s.systemReplica(rec.ID), node: rec.ID, voter: len(out) < maxSystemVoters})
+		out = append(out, raftgroup.Member{ID: s.systemReplica(rec.ID), Node: rec.ID, Voter: len(out) < maxSystemVoters})
 	}
 	return out
 }
@@ -147,7 +148,7 @@ func (s *system) wantedMembers(v *meta.View) []member {
 // what the configuration says, or what the node asked for by rejoining.
 func (s *system) systemReplica(node base.NodeID) raft.ServerID {
 	best := uint64(1)
-	if f := s.raft.GetConfiguration(); f.Error() == nil {
+	if f := s.Raft.GetConfiguration(); f.Error() == nil {
 		for _, srv := range f.Configuration().Servers {
 			if n, gen, ok := base.ReplicaID(srv.ID).Split(); ok && n == node {
 				best = max(best, gen)
@@ -202,11 +203,11 @@ func (n *Node) isSystemMember() bool {
 	if s == nil {
 		return false
 	}
-	f := s.raft.GetConfiguration()
+	f := s.Raft.GetConfiguration()
 	if f.Error() != nil {
 		return false
 	}
-	return slices.ContainsFunc(f.Configuration().Servers, func(srv raft.Server) bool { return srv.ID == raft.ServerID(s.replica) })
+	return slices.ContainsFunc(f.Configuration().Servers, func(srv raft.Server) bool { return srv.ID == raft.ServerID(s.Replica) })
 }
 
 // serveRejoin notes the new generation at the system leader, which exchanges the
@@ -220,10 +221,10 @@ func (n *Node) serveRejoin(ctx context.Context, from base.NodeID, req []byte) ([
 	if err != nil {
 		return nil, err
 	}
-	if _, err := s.leading(); err != nil {
-		leader := s.leaderNode()
+	if _, err := s.Leading(); err != nil {
+		leader := s.LeaderNode()
 		if leader == "" || leader == n.opts.NodeID || leader == from {
-			return nil, s.notLeader()
+			return nil, s.NotLeader()
 		}
 		return n.transport.Call(ctx, leader, methodRejoin, req)
 	}

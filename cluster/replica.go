@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -15,6 +14,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/datadir"
+	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/failpoint"
@@ -30,8 +31,9 @@ import (
 // the live store; store-<n>/; the snapshot store; and DAMAGED, if the replica
 // may not act any more.
 type replica struct {
-	group
+	raftgroup.Group
 	node       *Node
+	metrics    *groupMetrics
 	generation uint64
 	dir        string
 	birth      base.Birth
@@ -68,7 +70,7 @@ type replica struct {
 	// keptBytes is the size of the log after the last snapshot.
 	keptBytes atomic.Uint64
 	// hashedAt is when a hash mark was last used; not set: no marks.
-	hashedAt moment
+	hashedAt raftgroup.Moment
 	// purging counts the looks in which an idle leader still proposes ticks, for
 	// dropped families to go; owned by the check loop.
 	purging int
@@ -96,7 +98,7 @@ const (
 // and is not started.
 func (n *Node) openReplica(rec *meta.Shard, self meta.Replica) (_ *replica, err error) {
 	r := &replica{node: n, generation: self.Generation, birth: rec.Birth, declaring: make(chan struct{}, 1), passing: make(chan struct{}, 1),
-		ticking: make(chan struct{}, 1), group: group{id: rec.ID, replica: self.ReplicaID},
+		ticking: make(chan struct{}, 1), Group: raftgroup.Group{ID: rec.ID, Replica: self.ReplicaID},
 		rng: keygroup.Range{Lo: keygroup.Group(rec.Lo), Hi: keygroup.Group(rec.Hi)},
 		dir: filepath.Join(n.opts.DataDir, "groups", fmt.Sprintf("%d", uint64(rec.ID)), fmt.Sprintf("%d", self.Generation))}
 	existed := n.Identity().Replicas[rec.ID] >= self.Generation
@@ -104,13 +106,14 @@ func (n *Node) openReplica(rec *meta.Shard, self meta.Replica) (_ *replica, err 
 		return r, r.markDamaged(rec.ID, self.ReplicaID, why)
 	}
 	defer func() {
-		if err != nil && r.cancel != nil {
-			r.cancel() // it is tried again, with a new context
+		if err != nil && r.Cancel != nil {
+			r.Cancel() // it is tried again, with a new context
 		}
 	}()
-	if err := n.initGroup(&r.group, rec.ID, self.ReplicaID, self.Generation); err != nil {
+	if err := r.Init(n.ctx, n.groupOptions(rec.ID), rec.ID, self.ReplicaID, self.Generation); err != nil {
 		return nil, err
 	}
+	r.metrics = n.metrics.group(rec.ID)
 	failpoint.Hit("cluster.replica.log-made")
 	if !existed {
 		// After the log exists, before anything is promised in it.
@@ -125,7 +128,7 @@ func (n *Node) openReplica(rec *meta.Shard, self meta.Replica) (_ *replica, err 
 		}
 	}
 	failpoint.Hit("cluster.replica.noted")
-	err = missingAsCorrupt(r.openStore())
+	err = datadir.MissingAsCorrupt(r.openStore())
 	if err == nil {
 		failpoint.Hit("cluster.replica.store-open")
 		err = r.seed(rec, self)
@@ -141,11 +144,11 @@ func (n *Node) openReplica(rec *meta.Shard, self meta.Replica) (_ *replica, err 
 		r.closeStore()
 		return nil, fmt.Errorf("opening replica %s of %s: %w", self.ReplicaID, rec.ID, err)
 	}
-	r.writes = newProposer(r.propose, r.stampEntry, r.await, r.metrics)
-	err = r.group.start(n.transport, groupHooks{
-		fsm:   raftfsm.NewAdapter(r.machine, raftfsm.Hooks{Snapshot: r.snapshotFSM, Restore: r.restoreFSM}),
-		snaps: r.snaps, giveUp: r.giveUp, prepare: r.prepareSnapshot, refused: r.snapshotRefused, takeOffice: r.takeOffice, changed: n.poke, stopped: r.stopped,
-		applied: func() uint64 { index, _ := r.machine.Applied(); return index },
+	r.writes = newProposer(r.propose, r.stampEntry, r.Await, r.metrics)
+	err = r.Group.Start(n.transport, raftgroup.Hooks{
+		FSM:   raftfsm.NewAdapter(r.machine, raftfsm.Hooks{Snapshot: r.snapshotFSM, Restore: r.restoreFSM}),
+		Snaps: r.snaps, GiveUp: r.giveUp, Prepare: r.prepareSnapshot, Refused: r.snapshotRefused, TakeOffice: r.takeOffice, Changed: n.poke, Stopped: r.stopped,
+		Applied: func() uint64 { index, _ := r.machine.Applied(); return index },
 	}, firstConfiguration(rec, self))
 	if err != nil {
 		r.writes.close()
@@ -195,26 +198,26 @@ func (r *replica) markDamaged(id base.GroupID, replica base.ReplicaID, why strin
 	if !r.damage.CompareAndSwap(nil, &why) {
 		return nil
 	}
-	if r.wire != nil { // its own, not that of a replica which has replaced it meanwhile
-		r.wire.Mute(true)
+	if r.Wire != nil { // its own, not that of a replica which has replaced it meanwhile
+		r.Wire.Mute(true)
 	}
 	r.node.logger.Error("replica damaged; it will be rebuilt from its peers under a new id",
 		"group", id.String(), "replica", string(replica), "cause", why)
 	r.node.metrics.damaged.WithLabelValues(id.String()).Inc()
 	failpoint.Hit("cluster.damage.before-mark")
-	if err := makeDirs(r.node.opts.DataDir, r.dir); err != nil {
+	if err := datadir.MakeDirs(r.node.opts.DataDir, r.dir); err != nil {
 		return fmt.Errorf("marking %s damaged: %w", replica, err)
 	}
-	return writeFileDurably(filepath.Join(r.dir, damagedFile), []byte(why+"\n"))
+	return datadir.WriteFileDurably(filepath.Join(r.dir, damagedFile), []byte(why+"\n"))
 }
 
 // openStore opens the live store and the snapshots.
 func (r *replica) openStore() error {
-	if err := makeDirs(r.node.opts.DataDir, r.dir); err != nil {
+	if err := datadir.MakeDirs(r.node.opts.DataDir, r.dir); err != nil {
 		return err
 	}
 	var err error
-	if r.snaps, err = openSnapStore(r.dir, r.logger, r.node.remover.remove); err != nil {
+	if r.snaps, err = openSnapStore(r.dir, r.Logger, r.node.remover.remove); err != nil {
 		return err
 	}
 	name, err := r.currentStore()
@@ -237,7 +240,7 @@ func (r *replica) openStore() error {
 func (r *replica) openMachine(name string) error {
 	store, err := r.node.opts.Driver.Open(filepath.Join(r.dir, name))
 	if err != nil {
-		return fmt.Errorf("opening %s: %w", name, missingAsCorrupt(err))
+		return fmt.Errorf("opening %s: %w", name, datadir.MissingAsCorrupt(err))
 	}
 	r.machine, err = raftfsm.Open(store, raftfsm.Options{OnFatal: r.machineFailed, OnBarrier: r.barrierPassed, OnRollback: r.rollBack})
 	if err != nil {
@@ -251,7 +254,7 @@ func (r *replica) openMachine(name string) error {
 func (r *replica) currentStore() (string, error) {
 	raw, err := os.ReadFile(filepath.Join(r.dir, currentFile))
 	if errors.Is(err, fs.ErrNotExist) {
-		return "store-1", writeFileDurably(filepath.Join(r.dir, currentFile), []byte("store-1\n"))
+		return "store-1", datadir.WriteFileDurably(filepath.Join(r.dir, currentFile), []byte("store-1\n"))
 	}
 	if err != nil {
 		return "", fmt.Errorf("reading %s: %w", currentFile, err)
@@ -278,7 +281,7 @@ func storeNumber(name string) (n uint64, ok bool) {
 }
 
 func (r *replica) removeOldStores(live string) error {
-	names, err := dirNames(r.dir)
+	names, err := datadir.DirNames(r.dir)
 	if err != nil {
 		return err
 	}
@@ -297,7 +300,7 @@ func (r *replica) removeOldStores(live string) error {
 // holds more than the store, and log and snapshot together must explain what
 // the store has applied. Else the replica is damaged.
 func (r *replica) checkRestart() error {
-	if h := r.machine.Header(); h.Birth != 0 && (h.Group != r.id || h.Birth != r.birth) {
+	if h := r.machine.Header(); h.Birth != 0 && (h.Group != r.ID || h.Birth != r.birth) {
 		return fmt.Errorf("the store is that of group %s birth %x: %w", h.Group, uint64(h.Birth), base.ErrIdentity)
 	}
 	manifest, rmeta, files, err := r.snaps.newest()
@@ -308,17 +311,17 @@ func (r *replica) checkRestart() error {
 	if manifest != nil {
 		snapIndex, engineIndex = rmeta.Index, manifest.Index
 		if applied, _ := r.machine.Applied(); engineIndex > applied {
-			r.logger.Warn("the newest snapshot holds more than the store; rebuilding from it", "applied", applied, "snapshot", engineIndex)
+			r.Logger.Warn("the newest snapshot holds more than the store; rebuilding from it", "applied", applied, "snapshot", engineIndex)
 			if err := r.rebuildStore(manifest, files); err != nil {
 				return err
 			}
 		}
 	}
-	first, err := r.log.FirstIndex()
+	first, err := r.Log.FirstIndex()
 	if err != nil {
 		return err
 	}
-	last, err := r.log.LastIndex()
+	last, err := r.Log.LastIndex()
 	if err != nil {
 		return err
 	}
@@ -326,7 +329,7 @@ func (r *replica) checkRestart() error {
 	// A crash between the installation of a snapshot and the cut of the log
 	// before it leaves entries that the snapshot has overtaken.
 	if last > 0 && last < snapIndex {
-		if err := r.log.DeleteRange(first, last); err != nil {
+		if err := r.Log.DeleteRange(first, last); err != nil {
 			return fmt.Errorf("cutting the log before snapshot %d: %w", snapIndex, err)
 		}
 		first, last = 0, 0
@@ -344,7 +347,7 @@ func (r *replica) checkRestart() error {
 func (r *replica) closeStore() {
 	if r.machine != nil {
 		if err := r.machine.Close(); err != nil {
-			r.logger.Warn("closing the state machine", "error", err)
+			r.Logger.Warn("closing the state machine", "error", err)
 		}
 	}
 }
@@ -360,12 +363,12 @@ func (r *replica) machineFailed(err error) {
 		r.damaged(err)
 		return
 	}
-	r.node.fatal(fmt.Errorf("replica %s of %s: %w", r.replica, r.id, err))
+	r.node.fatal(fmt.Errorf("replica %s of %s: %w", r.Replica, r.ID, err))
 }
 
 // damaged marks the running replica damaged.
 func (r *replica) damaged(err error) {
-	if merr := r.markDamaged(r.id, r.replica, err.Error()); merr != nil {
+	if merr := r.markDamaged(r.ID, r.Replica, err.Error()); merr != nil {
 		r.node.fatal(merr)
 	}
 	r.node.poke()
@@ -395,7 +398,7 @@ func (r *replica) restoreFSM(rc io.ReadCloser) error {
 	if applied, _ := r.machine.Applied(); applied >= manifest.Index {
 		// The store survived a restart with more than the snapshot holds; what
 		// comes next in the log is skipped up to there.
-		r.logger.Info("the snapshot holds nothing new", "applied", applied, "snapshot", manifest.Index)
+		r.Logger.Info("the snapshot holds nothing new", "applied", applied, "snapshot", manifest.Index)
 		return nil
 	}
 	files, err := r.snaps.filesOf(manifestSum(raw))
@@ -435,7 +438,7 @@ func (r *replica) installStore(manifest *snapshot.Manifest, files string) error 
 		return errors.Join(fmt.Errorf("installing snapshot: %w", err), store.Close(), os.RemoveAll(dir))
 	}
 	failpoint.Hit("cluster.install.before-current")
-	if err := writeFileDurably(filepath.Join(r.dir, currentFile), []byte(name+"\n")); err != nil {
+	if err := datadir.WriteFileDurably(filepath.Join(r.dir, currentFile), []byte(name+"\n")); err != nil {
 		return errors.Join(err, store.Close())
 	}
 	failpoint.Hit("cluster.install.after-current")
@@ -443,10 +446,10 @@ func (r *replica) installStore(manifest *snapshot.Manifest, files string) error 
 	if err := r.machine.Swap(store, func(s engine.Store) {
 		failpoint.Hit("cluster.install.before-remove-old")
 		if err := errors.Join(s.Close(), r.node.remover.remove(old)); err != nil {
-			r.logger.Warn("removing the replaced store", "error", err)
+			r.Logger.Warn("removing the replaced store", "error", err)
 		}
 	}); err != nil {
-		back := writeFileDurably(filepath.Join(r.dir, currentFile), []byte(live+"\n"))
+		back := datadir.WriteFileDurably(filepath.Join(r.dir, currentFile), []byte(live+"\n"))
 		return errors.Join(fmt.Errorf("installing snapshot: %w", err), back, store.Close())
 	}
 	r.passedBarrier.Store(r.machine.Header().Barrier)
@@ -456,18 +459,10 @@ func (r *replica) installStore(manifest *snapshot.Manifest, files string) error 
 // close stops the replica and closes its store. What is not flushed is in the
 // Raft log.
 func (r *replica) close() error {
-	if r.raft == nil {
+	if r.Raft == nil {
 		return nil
 	}
-	err := r.group.close()
+	err := r.Group.Close()
 	r.writes.close()
 	return errors.Join(err, r.machine.Close())
-}
-
-// jsonReply encodes a reply of a node-level call.
-func jsonReply(v any, err error) ([]byte, error) {
-	if err != nil {
-		return nil, err
-	}
-	return json.Marshal(v)
 }

@@ -36,7 +36,7 @@ func (r *replica) snapshotFSM() (raft.FSMSnapshot, error) {
 	dir := filepath.Join(r.snaps.incoming(), fmt.Sprintf("tmp-%d", time.Now().UnixNano()))
 	finish, err := store.BeginCheckpoint(dir)
 	if err != nil {
-		return nil, fmt.Errorf("taking a checkpoint of %s: %w", r.id, err)
+		return nil, fmt.Errorf("taking a checkpoint of %s: %w", r.ID, err)
 	}
 	return &replicaSnapshot{replica: r, dir: dir, finish: finish, header: r.machine.Header()}, nil
 }
@@ -56,7 +56,7 @@ func (s *replicaSnapshot) Persist(sink raft.SnapshotSink) error {
 	err := s.finish()
 	var raw []byte
 	if err == nil {
-		raw, err = r.snaps.stage(r.ctx, s.dir, manifestOf(s.header, r.node.opts.Driver.Name()))
+		raw, err = r.snaps.stage(r.Ctx, s.dir, manifestOf(s.header, r.node.opts.Driver.Name()))
 	}
 	if err == nil {
 		err = failpoint.Err("cluster.snapshot.staged")
@@ -69,7 +69,7 @@ func (s *replicaSnapshot) Persist(sink raft.SnapshotSink) error {
 	}
 	if err != nil {
 		r.metrics.snapshot("failed")
-		return errors.Join(fmt.Errorf("persisting snapshot of %s: %w", r.id, err), sink.Cancel())
+		return errors.Join(fmt.Errorf("persisting snapshot of %s: %w", r.ID, err), sink.Cancel())
 	}
 	r.metrics.snapshot("made")
 	return nil
@@ -78,7 +78,7 @@ func (s *replicaSnapshot) Persist(sink raft.SnapshotSink) error {
 // Release implements raft.FSMSnapshot.
 func (s *replicaSnapshot) Release() {
 	if err := s.replica.node.remover.remove(s.dir); err != nil {
-		s.replica.logger.Warn("removing a checkpoint", "error", err)
+		s.replica.Logger.Warn("removing a checkpoint", "error", err)
 	}
 }
 
@@ -111,13 +111,13 @@ func fileName(g base.GroupID, sum, name string) string {
 func (r *replica) prepareSnapshot(ctx context.Context, m transport.SnapshotMeta, raw []byte, from base.NodeID) error {
 	manifest, err := snapshot.Decode(raw)
 	if err != nil {
-		return fmt.Errorf("preparing snapshot of %s from %s: %w", r.id, from, err)
+		return fmt.Errorf("preparing snapshot of %s from %s: %w", r.ID, from, err)
 	}
-	if manifest.Group != r.id || manifest.Birth != r.birth || manifest.Engine != r.node.opts.Driver.Name() {
+	if manifest.Group != r.ID || manifest.Birth != r.birth || manifest.Engine != r.node.opts.Driver.Name() {
 		return fmt.Errorf("preparing snapshot of %s from %s: it is of group %s birth %x engine %s: %w",
-			r.id, from, manifest.Group, uint64(manifest.Birth), manifest.Engine, base.ErrIdentity)
+			r.ID, from, manifest.Group, uint64(manifest.Birth), manifest.Engine, base.ErrIdentity)
 	}
-	if have, err := r.hasSnapshot(r.snaps, m); have || err != nil {
+	if have, err := r.HasSnapshot(r.snaps, m); have || err != nil {
 		if err != nil {
 			return err
 		}
@@ -132,12 +132,12 @@ func (r *replica) prepareSnapshot(ctx context.Context, m transport.SnapshotMeta,
 		reuse = append(reuse, filepath.Join(r.dir, name))
 	}
 	start := time.Now()
-	src := peerFiles{t: r.node.transport, node: from, group: r.id, sum: manifestSum(raw)}
+	src := peerFiles{t: r.node.transport, node: from, group: r.ID, sum: manifestSum(raw)}
 	err = r.fetchFiles(ctx, manifest, src, r.snaps.incomingDir(raw), snapshot.FetchOptions{Parallel: 2, ReuseDirs: reuse, Hashes: r.snaps.hashes})
 	if err != nil {
 		r.metrics.snapshot("failed")
-		return fmt.Errorf("fetching snapshot of %s from %s: %w", r.id, from, err)
+		return fmt.Errorf("fetching snapshot of %s from %s: %w", r.ID, from, err)
 	}
-	r.logger.Info("fetched a snapshot", "from", string(from), "index", manifest.Index, "files", len(manifest.Files), "took", time.Since(start))
+	r.Logger.Info("fetched a snapshot", "from", string(from), "index", manifest.Index, "files", len(manifest.Files), "took", time.Since(start))
 	return nil
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/keelstate/keelstate/broadcast"
 	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/datadir"
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/failpoint"
@@ -130,7 +131,7 @@ func (r *replica) seed(rec *meta.Shard, self meta.Replica) error {
 	if err != nil {
 		return err
 	}
-	last, err := r.log.LastIndex()
+	last, err := r.Log.LastIndex()
 	if err != nil {
 		return err
 	}
@@ -147,28 +148,28 @@ func (r *replica) seed(rec *meta.Shard, self meta.Replica) error {
 		return err
 	}
 	switch {
-	case r.guard.HighestTerm() > rec.Seed.Term:
-		return fmt.Errorf("term %d is known, the snapshot with which the replica began is gone: %w", r.guard.HighestTerm(), base.ErrDamaged)
+	case r.Guard.HighestTerm() > rec.Seed.Term:
+		return fmt.Errorf("term %d is known, the snapshot with which the replica began is gone: %w", r.Guard.HighestTerm(), base.ErrDamaged)
 	case !founding(v) || spec.Restore == nil:
 		// The checkpoint belongs to somebody else, who may have deleted it by now.
 		return fmt.Errorf("the replica was not restored before the cluster was founded: %w", base.ErrDamaged)
 	}
 	start, failed := time.Now(), &r.node.restores
 	failed.Lock()
-	before, tried := failed.failed[r.id]
+	before, tried := failed.failed[r.ID]
 	failed.Unlock()
 	if tried && start.Sub(before.at) < seedPause {
 		return &before.notSeeded
 	}
-	problem := fmt.Sprintf("shard %s on node %s: ", r.id, r.opts.NodeID)
-	if err := r.buildSeed(r.ctx, op.ID, rec, spec, v.SequenceFloor()); err != nil {
-		why := failed.note(r.id, err, fmt.Sprintf("restoring from checkpoint %s: %v", spec.Restore.Key, err))
+	problem := fmt.Sprintf("shard %s on node %s: ", r.ID, r.node.opts.NodeID)
+	if err := r.buildSeed(r.Ctx, op.ID, rec, spec, v.SequenceFloor()); err != nil {
+		why := failed.note(r.ID, err, fmt.Sprintf("restoring from checkpoint %s: %v", spec.Restore.Key, err))
 		r.node.noteRestore(problem, err.Error())
 		return why
 	}
-	failed.note(r.id, nil, "")
+	failed.note(r.ID, nil, "")
 	r.node.noteRestore(problem, "")
-	r.logger.Info("restored from a checkpoint", "checkpoint", spec.Restore.Key, "index", rec.Seed.Index, "took", time.Since(start))
+	r.Logger.Info("restored from a checkpoint", "checkpoint", spec.Restore.Key, "index", rec.Seed.Index, "took", time.Since(start))
 	return nil
 }
 
@@ -199,7 +200,7 @@ func (r *replica) seedDir() string { return filepath.Join(r.dir, "restore") }
 
 func (r *replica) removeLeftOfSeed() {
 	if err := r.node.remover.remove(r.seedDir()); err != nil {
-		r.logger.Warn("removing what a restore left", "error", err)
+		r.Logger.Warn("removing what a restore left", "error", err)
 	}
 }
 
@@ -215,7 +216,7 @@ func (r *replica) buildSeed(ctx context.Context, operation uint64, rec *meta.Sha
 	if err != nil {
 		return err
 	}
-	if err := makeDirs(r.node.opts.DataDir, r.seedDir()); err != nil {
+	if err := datadir.MakeDirs(r.node.opts.DataDir, r.seedDir()); err != nil {
 		return err
 	}
 	fetched, err := r.fetchSources(ctx, operation, c, sourcesOf(c, r.rng))
@@ -225,7 +226,7 @@ func (r *replica) buildSeed(ctx context.Context, operation uint64, rec *meta.Sha
 	failpoint.Hit("cluster.restore.fetched")
 	stores, err := r.openSources(ctx, fetched)
 	if err == nil {
-		err = raftfsm.Assemble(ctx, stores[0], stores[1:], raftfsm.Seed{Group: r.id, Birth: rec.Birth, Range: r.rng, Epoch: rec.Epoch,
+		err = raftfsm.Assemble(ctx, stores[0], stores[1:], raftfsm.Seed{Group: r.ID, Birth: rec.Birth, Range: r.rng, Epoch: rec.Epoch,
 			Incarnation: spec.Restore.Incarnation, Index: rec.Seed.Index, Term: rec.Seed.Term, Sequence: floor, States: statesOf(c)})
 	}
 	for _, s := range stores[min(1, len(stores)):] {
@@ -270,14 +271,14 @@ func (r *replica) fetchSources(ctx context.Context, operation uint64, c *snapsho
 		keep[name] = true
 		out[i] = fetchedSource{manifest: m, dir: filepath.Join(r.seedDir(), name)}
 	}
-	if err := removeExcept(r.seedDir(), r.node.remover.remove, func(name string) bool { return keep[name] }); err != nil {
+	if err := datadir.RemoveExcept(r.seedDir(), r.node.remover.remove, func(name string) bool { return keep[name] }); err != nil {
 		return nil, fmt.Errorf("removing what an earlier restore left: %w", err)
 	}
 	var due int64
 	for _, f := range out {
 		due += f.manifest.FetchManifest().Bytes()
 	}
-	progress := r.node.fetches.begin(fetchKey{r.id, operation}, due, r.metrics)
+	progress := r.node.fetches.begin(fetchKey{r.ID, operation}, due, r.metrics)
 	for _, f := range out {
 		all := f.manifest.FetchManifest()
 		err := snapshot.Fetch(ctx, r.storeSource(all), all, f.dir,
@@ -327,7 +328,7 @@ func (r *replica) publishSeed(ctx context.Context, store engine.Store, seed *met
 	if err != nil {
 		return err
 	}
-	if err := r.guard.SetTerm(seed.Term); err != nil {
+	if err := r.Guard.SetTerm(seed.Term); err != nil {
 		return fmt.Errorf("storing the term of the restored shard: %w", err)
 	}
 	failpoint.Hit("cluster.restore.before-publish")

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/keelstate/keelstate/cluster/internal/datadir"
 	"github.com/keelstate/keelstate/internal/failpoint"
 )
 
@@ -17,15 +18,15 @@ import (
 // that replaces it is ready (removeReplaced).
 func (r *replica) retire() error {
 	if err := r.close(); err != nil {
-		r.node.logger.Warn("closing a replica that goes", "group", r.id.String(), "error", err)
+		r.node.logger.Warn("closing a replica that goes", "group", r.ID.String(), "error", err)
 	}
 	failpoint.Hit("cluster.retire.before-tombstone")
-	if err := r.node.log.Tombstone(r.id); err != nil {
+	if err := r.node.log.Tombstone(r.ID); err != nil {
 		return err
 	}
 	failpoint.Hit("cluster.retire.before-rename")
 	if err := os.Rename(r.dir, r.dir+replacedSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("putting the files of %s aside: %w", r.replica, err)
+		return fmt.Errorf("putting the files of %s aside: %w", r.Replica, err)
 	}
 	return nil
 }
@@ -37,9 +38,9 @@ const replacedSuffix = ".replaced"
 // ready.
 func (r *replica) removeReplaced() (gone bool) {
 	parent := filepath.Dir(r.dir)
-	names, err := dirNames(parent)
+	names, err := datadir.DirNames(parent)
 	if err != nil {
-		r.logger.Warn("looking for replaced files", "error", err)
+		r.Logger.Warn("looking for replaced files", "error", err)
 		return false
 	}
 	gone = true
@@ -48,10 +49,10 @@ func (r *replica) removeReplaced() (gone bool) {
 		if err != nil || gen >= r.generation {
 			continue
 		}
-		r.logger.Info("removing the files of a replaced replica", "generation", gen)
+		r.Logger.Info("removing the files of a replaced replica", "generation", gen)
 		failpoint.Hit("cluster.retire.before-remove")
 		if err := r.node.remover.remove(filepath.Join(parent, n)); err != nil {
-			r.logger.Warn("removing replaced files", "error", err)
+			r.Logger.Warn("removing replaced files", "error", err)
 			gone = false
 		}
 	}

@@ -20,6 +20,7 @@ import (
 
 	"github.com/keelstate/keelstate/broadcast"
 	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/datadir"
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/failpoint"
@@ -80,7 +81,7 @@ func (n *Node) attendRollbacks(v *meta.View) {
 	n.fetches.forgetEnded(v)
 	op := v.RunningRollback()
 	for _, r := range replicas {
-		if r.raft == nil || r.damage.Load() != nil {
+		if r.Raft == nil || r.damage.Load() != nil {
 			continue
 		}
 		r.removeEndedRollbacks(v)
@@ -89,7 +90,7 @@ func (n *Node) attendRollbacks(v *meta.View) {
 		if op == nil {
 			continue
 		}
-		if s := v.RollbackShard(op.ID, r.id); s != nil {
+		if s := v.RollbackShard(op.ID, r.ID); s != nil {
 			r.attendPreparation(v, op, s)
 			r.leadRollback(v, op, s)
 		}
@@ -102,9 +103,9 @@ func (n *Node) attendRollbacks(v *meta.View) {
 func (r *replica) removeEndedRollbacks(v *meta.View) {
 	w := &r.rollback
 	if !w.listed {
-		names, err := dirNames(r.dir)
+		names, err := datadir.DirNames(r.dir)
 		if err != nil {
-			r.logger.Warn("looking for what rollbacks left", "error", err)
+			r.Logger.Warn("looking for what rollbacks left", "error", err)
 			return
 		}
 		for _, name := range names {
@@ -135,12 +136,12 @@ func (r *replica) removeEndedRollbacks(v *meta.View) {
 		return
 	}
 	w.left = slices.DeleteFunc(w.left, ended)
-	r.spawn(func() {
+	r.Spawn(func() {
 		defer w.removing.Store(false)
 		for _, id := range gone {
 			failpoint.Hit("cluster.rollback.before-remove")
 			if err := r.node.remover.remove(r.rollbackDir(id)); err != nil {
-				r.logger.Warn("removing what a rollback left", "operation", id, "error", err)
+				r.Logger.Warn("removing what a rollback left", "operation", id, "error", err)
 			}
 		}
 	})
@@ -150,16 +151,16 @@ func (r *replica) removeEndedRollbacks(v *meta.View) {
 func (r *replica) attendPreparation(v *meta.View, op *meta.Rollback, s *meta.RollbackShard) {
 	w := &r.rollback
 	done := s.State == meta.RollbackShardSwapped || s.State == meta.RollbackShardOpen || r.machine.Header().RolledBack >= op.ID
-	if done || slices.Contains(s.Prepared, r.replica) || w.prepared.Load() == op.ID || !w.preparing.CompareAndSwap(false, true) {
+	if done || slices.Contains(s.Prepared, r.Replica) || w.prepared.Load() == op.ID || !w.preparing.CompareAndSwap(false, true) {
 		return
 	}
 	if !slices.Contains(w.left, op.ID) {
 		w.left = append(w.left, op.ID)
 	}
-	ctx, cancel := context.WithCancel(r.ctx)
+	ctx, cancel := context.WithCancel(r.Ctx)
 	w.cancel, w.of = cancel, op.ID
-	cluster, cut := v.Cluster().ID, v.CheckpointShard(op.Checkpoint, r.id)
-	r.spawn(func() {
+	cluster, cut := v.Cluster().ID, v.CheckpointShard(op.Checkpoint, r.ID)
+	r.Spawn(func() {
 		defer w.preparing.Store(false)
 		defer cancel()
 		select {
@@ -182,14 +183,14 @@ func (r *replica) prepareAndReport(ctx context.Context, cluster base.ClusterID, 
 			return
 		}
 		report := func(v *meta.View) (broadcast.Txn, error) {
-			return meta.ReportPreparedTxn(v, r.node.wallMs(), op.ID, r.id, r.replica)
+			return meta.ReportPreparedTxn(v, r.node.wallMs(), op.ID, r.ID, r.Replica)
 		}
 		hopeless := errors.Is(err, base.ErrCorrupt) || errors.Is(err, base.ErrNotFound) || errors.Is(err, base.ErrFormatVersion) || errors.Is(err, base.ErrIdentity)
 		if err != nil {
-			r.logger.Warn("preparing a rollback", "checkpoint", op.Checkpoint, "error", err)
-			why := fmt.Sprintf("node %s: %v", r.opts.NodeID, err)
+			r.Logger.Warn("preparing a rollback", "checkpoint", op.Checkpoint, "error", err)
+			why := fmt.Sprintf("node %s: %v", r.node.opts.NodeID, err)
 			report = func(v *meta.View) (broadcast.Txn, error) {
-				return meta.ReportUnpreparedTxn(v, r.node.wallMs(), op.ID, r.id, why, hopeless)
+				return meta.ReportUnpreparedTxn(v, r.node.wallMs(), op.ID, r.ID, why, hopeless)
 			}
 		}
 		if terr := r.node.tellCheckpoint(ctx, op.Checkpoint, report); terr != nil {
@@ -197,7 +198,7 @@ func (r *replica) prepareAndReport(ctx context.Context, cluster base.ClusterID, 
 		}
 		if err == nil {
 			r.rollback.prepared.Store(op.ID)
-			r.logger.Info("prepared for a rollback", "checkpoint", op.Checkpoint, "took", time.Since(start))
+			r.Logger.Info("prepared for a rollback", "checkpoint", op.Checkpoint, "took", time.Since(start))
 			return
 		}
 		select {
@@ -217,7 +218,7 @@ func (r *replica) prepareRollback(ctx context.Context, cluster base.ClusterID, o
 		return nil // before a restart
 	}
 	failpoint.Hit("cluster.rollback.begin")
-	if err := makeDirs(r.node.opts.DataDir, dir); err != nil {
+	if err := datadir.MakeDirs(r.node.opts.DataDir, dir); err != nil {
 		return err
 	}
 	if cut != nil && cut.Report != nil {
@@ -232,7 +233,7 @@ func (r *replica) prepareRollback(ctx context.Context, cluster base.ClusterID, o
 			return ctx.Err()
 		}
 		if err != nil {
-			r.logger.Warn("what a checkpoint kept here cannot be used; fetching it", "checkpoint", op.Checkpoint, "error", err)
+			r.Logger.Warn("what a checkpoint kept here cannot be used; fetching it", "checkpoint", op.Checkpoint, "error", err)
 		}
 	}
 	if r.node.opts.Objects == nil {
@@ -244,7 +245,7 @@ func (r *replica) prepareRollback(ctx context.Context, cluster base.ClusterID, o
 	}
 	files := filepath.Join(dir, preparedFiles)
 	all, to := m.FetchManifest(), files
-	progress := r.node.fetches.begin(fetchKey{r.id, op.ID}, all.Bytes(), r.metrics)
+	progress := r.node.fetches.begin(fetchKey{r.ID, op.ID}, all.Bytes(), r.metrics)
 	o := snapshot.FetchOptions{Parallel: storeFetches / maxPreparing, Hashes: r.snaps.hashes, Progress: progress.note}
 	if name, err := r.currentStore(); err == nil {
 		o.ReuseDirs = []string{filepath.Join(r.dir, name)}
@@ -255,12 +256,12 @@ func (r *replica) prepareRollback(ctx context.Context, cluster base.ClusterID, o
 		to = filepath.Join(dir, preparedBase)
 	}
 	if err := snapshot.Fetch(ctx, r.storeSource(all), all, to, o); err != nil {
-		return fmt.Errorf("fetching shard %s of checkpoint %d: %w", r.id, op.Checkpoint, err)
+		return fmt.Errorf("fetching shard %s of checkpoint %d: %w", r.ID, op.Checkpoint, err)
 	}
 	failpoint.Hit("cluster.rollback.fetched")
 	if m.Changelog != nil {
 		if m, err = r.materialise(ctx, dir, files, m); err != nil {
-			return fmt.Errorf("making shard %s of checkpoint %d: %w", r.id, op.Checkpoint, err)
+			return fmt.Errorf("making shard %s of checkpoint %d: %w", r.ID, op.Checkpoint, err)
 		}
 	}
 	return r.markPrepared(dir, m)
@@ -277,7 +278,7 @@ func (r *replica) markPrepared(dir string, m *snapshot.Manifest) error {
 		return err
 	}
 	failpoint.Hit("cluster.rollback.before-prepared")
-	return writeFileDurably(filepath.Join(dir, preparedManifest), raw)
+	return datadir.WriteFileDurably(filepath.Join(dir, preparedManifest), raw)
 }
 
 // checkpointManifest reads from the object store what the shard had.
@@ -290,16 +291,16 @@ func (r *replica) checkpointManifest(ctx context.Context, cluster base.ClusterID
 	if err != nil {
 		return nil, err
 	}
-	i := slices.IndexFunc(c.Shards, func(s snapshot.Shard) bool { return s.Group == r.id })
+	i := slices.IndexFunc(c.Shards, func(s snapshot.Shard) bool { return s.Group == r.ID })
 	if i < 0 {
-		return nil, fmt.Errorf("checkpoint %d has no shard %s: %w", op.Checkpoint, r.id, base.ErrIdentity)
+		return nil, fmt.Errorf("checkpoint %d has no shard %s: %w", op.Checkpoint, r.ID, base.ErrIdentity)
 	}
 	m, err := c.ReadManifest(ctx, r.node.opts.Objects, &c.Shards[i])
 	if err != nil {
 		return nil, err
 	}
 	if m.Birth != r.birth || m.Range != r.rng || m.Engine != r.node.opts.Driver.Name() {
-		return nil, fmt.Errorf("checkpoint %d has shard %s with birth %x, range %s and engine %s: %w", op.Checkpoint, r.id, uint64(m.Birth), m.Range, m.Engine, base.ErrIdentity)
+		return nil, fmt.Errorf("checkpoint %d has shard %s with birth %x, range %s and engine %s: %w", op.Checkpoint, r.ID, uint64(m.Birth), m.Range, m.Engine, base.ErrIdentity)
 	}
 	return m, nil
 }
@@ -383,17 +384,17 @@ func (r *replica) putBack(rb raftfsm.Rollback, seal func(engine.Store) error) (e
 	failpoint.Hit("cluster.rollback.opened")
 	if err = seal(store); err == nil {
 		failpoint.Hit("cluster.rollback.before-current")
-		err = writeFileDurably(filepath.Join(r.dir, currentFile), []byte(name+"\n"))
+		err = datadir.WriteFileDurably(filepath.Join(r.dir, currentFile), []byte(name+"\n"))
 	}
 	if err != nil {
 		return nil, nil, errors.Join(err, store.Close())
 	}
 	failpoint.Hit("cluster.rollback.after-current")
-	r.logger.Info("rolled back", "checkpoint", rb.Checkpoint, "incarnation", uint64(rb.Incarnation))
+	r.Logger.Info("rolled back", "checkpoint", rb.Checkpoint, "incarnation", uint64(rb.Incarnation))
 	old := filepath.Join(r.dir, live)
 	return store, func(s engine.Store) {
 		if err := errors.Join(s.Close(), r.node.remover.remove(old)); err != nil {
-			r.logger.Warn("removing the replaced store", "error", err)
+			r.Logger.Warn("removing the replaced store", "error", err)
 		}
 	}, nil
 }
@@ -405,21 +406,21 @@ func (r *replica) leadRollback(v *meta.View, op *meta.Rollback, s *meta.Rollback
 	if step == nil {
 		return
 	}
-	if _, err := r.leading(); err != nil || !r.rollback.leading.CompareAndSwap(false, true) {
+	if _, err := r.Leading(); err != nil || !r.rollback.leading.CompareAndSwap(false, true) {
 		return
 	}
-	r.spawn(func() {
+	r.Spawn(func() {
 		defer r.rollback.leading.Store(false)
-		ctx, cancel := context.WithTimeout(r.ctx, systemProposeTimeout)
+		ctx, cancel := context.WithTimeout(r.Ctx, systemProposeTimeout)
 		defer cancel()
 		state, err := step(ctx)
 		if err == nil && state != "" {
 			err = r.node.tellCheckpoint(ctx, op.Checkpoint, func(v *meta.View) (broadcast.Txn, error) {
-				return meta.ReportRollbackStateTxn(v, r.node.wallMs(), op.ID, r.id, state)
+				return meta.ReportRollbackStateTxn(v, r.node.wallMs(), op.ID, r.ID, state)
 			})
 		}
-		if err != nil && r.ctx.Err() == nil {
-			r.logger.Info("a shard has not done its part of a rollback yet", "phase", op.Phase, "error", err)
+		if err != nil && r.Ctx.Err() == nil {
+			r.Logger.Info("a shard has not done its part of a rollback yet", "phase", op.Phase, "error", err)
 		}
 	})
 }
@@ -466,7 +467,7 @@ func (r *replica) proposeRollback(ctx context.Context, op *meta.Rollback, s *met
 		return fmt.Errorf("the members are being changed: %w", base.ErrNotReady)
 	}
 	defer r.rollback.members.Unlock()
-	voters, _, err := r.voters()
+	voters, _, err := r.Voters()
 	if err != nil {
 		return err
 	}
@@ -475,7 +476,7 @@ func (r *replica) proposeRollback(ctx context.Context, op *meta.Rollback, s *met
 	}
 	ready := 0
 	for _, server := range voters {
-		if slices.Contains(s.Prepared, base.ReplicaID(server.ID)) || server.ID == raft.ServerID(r.replica) {
+		if slices.Contains(s.Prepared, base.ReplicaID(server.ID)) || server.ID == raft.ServerID(r.Replica) {
 			ready++
 		}
 	}
@@ -493,13 +494,13 @@ func (r *replica) proposeRollback(ctx context.Context, op *meta.Rollback, s *met
 // and may not be for as long as the object store is away.
 func (r *replica) leaveToPrepared(ctx context.Context, voters []raft.Server, s *meta.RollbackShard) error {
 	for _, server := range voters {
-		if server.ID != raft.ServerID(r.replica) && slices.Contains(s.Prepared, base.ReplicaID(server.ID)) {
-			if err := r.transferTo(ctx, base.NodeID(server.Address)); err == nil {
+		if server.ID != raft.ServerID(r.Replica) && slices.Contains(s.Prepared, base.ReplicaID(server.ID)) {
+			if err := r.TransferTo(ctx, base.NodeID(server.Address)); err == nil {
 				break
 			}
 		}
 	}
-	return fmt.Errorf("node %s is not prepared and does not roll the shard back: %w", r.opts.NodeID, base.ErrNotReady)
+	return fmt.Errorf("node %s is not prepared and does not roll the shard back: %w", r.node.opts.NodeID, base.ErrNotReady)
 }
 
 // cutAfterRollback cuts the log of a replica that was rolled back.
@@ -508,17 +509,17 @@ func (r *replica) cutAfterRollback() {
 	if at == 0 || r.rollback.cut.Load() >= at {
 		return
 	}
-	if first, err := r.log.FirstIndex(); err == nil && (first == 0 || first > at) {
+	if first, err := r.Log.FirstIndex(); err == nil && (first == 0 || first > at) {
 		r.rollback.cut.Store(at)
 		return
 	}
 	if !r.snapping.CompareAndSwap(false, true) {
 		return
 	}
-	r.spawn(func() {
+	r.Spawn(func() {
 		defer r.snapping.Store(false)
-		if err := r.cutLogOnce(r.ctx); err != nil && r.ctx.Err() == nil {
-			r.logger.Info("the log is not cut behind a rollback yet", "error", err)
+		if err := r.cutLogOnce(r.Ctx); err != nil && r.Ctx.Err() == nil {
+			r.Logger.Info("the log is not cut behind a rollback yet", "error", err)
 		}
 	})
 }
@@ -551,19 +552,19 @@ func (r *replica) cutLogOnce(ctx context.Context) error {
 	if err := r.flush(); err != nil {
 		return err
 	}
-	rc := r.raft.ReloadableConfig()
+	rc := r.Raft.ReloadableConfig()
 	rc.TrailingLogs = 0
-	if err := r.raft.ReloadConfig(rc); err != nil {
+	if err := r.Raft.ReloadConfig(rc); err != nil {
 		return err
 	}
-	if err := r.awaitIn(ctx, r.raft.Snapshot()); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
+	if err := r.AwaitIn(ctx, r.Raft.Snapshot()); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
 		return err
 	}
-	if first, err := r.log.FirstIndex(); err != nil || first != 0 && first <= at {
+	if first, err := r.Log.FirstIndex(); err != nil || first != 0 && first <= at {
 		return err
 	}
 	r.rollback.cut.Store(at)
-	r.keptBytes.Store(r.log.Bytes())
+	r.keptBytes.Store(r.Log.Bytes())
 	failpoint.Hit("cluster.rollback.cut")
 	return nil
 }

@@ -18,6 +18,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/datadir"
+	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/snapshot"
@@ -52,17 +54,17 @@ func (r *replica) suspect(err error) error {
 	if !errors.Is(err, base.ErrCorrupt) || r.scrubs.giving.Load() || !r.scrubs.looking.CompareAndSwap(false, true) {
 		return err
 	}
-	r.logger.Error("a read met damage; the replica is scrubbed", "error", err)
-	r.spawn(func() {
+	r.Logger.Error("a read met damage; the replica is scrubbed", "error", err)
+	r.Spawn(func() {
 		defer r.scrubs.looking.Store(false)
-		if _, serr := r.scrub(r.ctx, suspectBytesPerSecond); serr != nil && r.ctx.Err() == nil {
-			r.logger.Warn("scrubbing after a read met damage", "error", serr)
+		if _, serr := r.scrub(r.Ctx, suspectBytesPerSecond); serr != nil && r.Ctx.Err() == nil {
+			r.Logger.Warn("scrubbing after a read met damage", "error", serr)
 		}
 		// Whoever asks again and again for what only looks like damage must not
 		// keep the disk busy.
 		select {
 		case <-time.After(suspectPause):
-		case <-r.ctx.Done():
+		case <-r.Ctx.Done():
 		}
 	})
 	return err
@@ -117,7 +119,7 @@ func (n *Node) scrubLoop() {
 		}
 		due[r] = time.Now().Add(interval)
 		if _, err := r.scrub(n.ctx, n.opts.ScrubBytesPerSecond); err != nil && n.ctx.Err() == nil {
-			r.logger.Warn("scrubbing", "error", err)
+			r.Logger.Warn("scrubbing", "error", err)
 		}
 	}
 }
@@ -152,7 +154,7 @@ func (due scrubTimes) next(running []*replica, interval time.Duration) *replica 
 // peerScrubs says whether another replica of the shard is being scrubbed, or
 // cannot be asked.
 func (n *Node) peerScrubs(r *replica) bool {
-	rec, err := n.shardRecord(r.id)
+	rec, err := n.shardRecord(r.ID)
 	if err != nil {
 		return true
 	}
@@ -160,7 +162,7 @@ func (n *Node) peerScrubs(r *replica) bool {
 		if rep.Node == n.opts.NodeID {
 			continue
 		}
-		st, err := n.groupStatusOf(rep.Node, r.id)
+		st, err := n.groupStatusOf(rep.Node, r.ID)
 		if err != nil {
 			continue // a peer that is down reads nothing
 		}
@@ -219,30 +221,30 @@ func (r *replica) scrub(ctx context.Context, rate int64) (*ReplicaScrub, error) 
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(r.ctx, cancel)()
+	defer context.AfterFunc(r.Ctx, cancel)()
 	r.scrubs.running.Add(1)
 	defer r.scrubs.running.Add(-1)
-	p := &pacer{ctx: ctx, rate: rate, start: time.Now(), read: r.node.metrics.scrubBytes.WithLabelValues(r.id.String())}
-	out := &ReplicaScrub{Node: r.opts.NodeID, Replica: r.replica}
+	p := &pacer{ctx: ctx, rate: rate, start: time.Now(), read: r.node.metrics.scrubBytes.WithLabelValues(r.ID.String())}
+	out := &ReplicaScrub{Node: r.node.opts.NodeID, Replica: r.Replica}
 	var damage []error
 	var failed error
 	for _, part := range []struct {
 		name   string
 		verify func(func(int64) error) error
-	}{{"store", r.verifyStore}, {"snapshot", r.snaps.verify}, {"raftlog", r.log.Verify}} {
+	}{{"store", r.verifyStore}, {"snapshot", r.snaps.verify}, {"raftlog", r.Log.Verify}} {
 		err := part.verify(p.pace)
 		switch {
 		case err == nil:
 		case errors.Is(err, base.ErrCorrupt), errors.Is(err, base.ErrFormatVersion): // the version was known when it was opened
 			out.Findings = append(out.Findings, ScrubFinding{Part: part.name, Detail: bounded(err.Error())})
 			damage = append(damage, err)
-			r.logger.Error("a scrub found damage", "part", part.name, "found", err)
+			r.Logger.Error("a scrub found damage", "part", part.name, "found", err)
 		default:
 			failed = errors.Join(failed, fmt.Errorf("reading the %s: %w", part.name, err))
 		}
 	}
 	out.Bytes, out.Took = uint64(p.bytes), time.Since(p.start)
-	r.node.metrics.scrubFindings.WithLabelValues(r.id.String()).Add(float64(len(damage)))
+	r.node.metrics.scrubFindings.WithLabelValues(r.ID.String()).Add(float64(len(damage)))
 	if len(damage) > 0 {
 		r.giveUp(errors.Join(damage...))
 	}
@@ -282,28 +284,28 @@ func (r *replica) giveUp(found error) {
 	if !r.scrubs.giving.CompareAndSwap(false, true) {
 		return
 	}
-	r.spawn(func() {
+	r.Spawn(func() {
 		defer r.scrubs.giving.Store(false)
 		said := false
 		for r.damage.Load() == nil {
-			err := r.node.replaceDamaged(r.ctx, damageReport{Group: r.id, Node: r.opts.NodeID, Generation: r.generation})
+			err := r.node.replaceDamaged(r.Ctx, damageReport{Group: r.ID, Node: r.node.opts.NodeID, Generation: r.generation})
 			if err == nil {
 				// The reconciler ends it by the record, like every replaced one;
 				// another may be there already.
-				r.logger.Error("a replica that a scrub found damaged is rebuilt from its peers under a new id", "damage", found)
-				r.node.metrics.damaged.WithLabelValues(r.id.String()).Inc()
+				r.Logger.Error("a replica that a scrub found damaged is rebuilt from its peers under a new id", "damage", found)
+				r.node.metrics.damaged.WithLabelValues(r.ID.String()).Inc()
 				r.node.poke()
 				return
 			}
 			if !said {
-				r.logger.Warn("a damaged replica goes on until the others are a quorum", "damage", found, "error", err)
+				r.Logger.Warn("a damaged replica goes on until the others are a quorum", "damage", found, "error", err)
 				said = true
 			}
 			r.leaveOffice()
 			select {
-			case <-r.ctx.Done():
+			case <-r.Ctx.Done():
 				return
-			case <-time.After(r.opts.CheckInterval/2 + rand.N(r.opts.CheckInterval)):
+			case <-time.After(r.node.opts.CheckInterval/2 + rand.N(r.node.opts.CheckInterval)):
 			}
 		}
 	})
@@ -313,26 +315,26 @@ func (r *replica) giveUp(found error) {
 // A replica that is being rebuilt gets its files from the leader: if those are the
 // damaged ones it would never be a part of the quorum that this one waits for.
 func (r *replica) leaveOffice() {
-	rec, err := r.node.shardRecord(r.id)
-	if _, notLeading := r.leading(); notLeading != nil || err != nil {
+	rec, err := r.node.shardRecord(r.ID)
+	if _, notLeading := r.Leading(); notLeading != nil || err != nil {
 		return
 	}
 	for _, rep := range rec.Replicas {
-		if rep.Role != meta.RoleVoter || rep.Node == r.opts.NodeID {
+		if rep.Role != meta.RoleVoter || rep.Node == r.node.opts.NodeID {
 			continue
 		}
-		st, err := r.node.groupStatusOf(rep.Node, r.id)
+		st, err := r.node.groupStatusOf(rep.Node, r.ID)
 		if err != nil || !st.Voter || !st.Ready || st.Damage != "" || st.DamageFound {
 			continue
 		}
-		r.logger.Info("handing over: a scrub found damage here", "to", string(rep.Node))
-		ctx, cancel := context.WithTimeout(r.ctx, configTimeout)
-		err = r.transferTo(ctx, rep.Node)
+		r.Logger.Info("handing over: a scrub found damage here", "to", string(rep.Node))
+		ctx, cancel := context.WithTimeout(r.Ctx, raftgroup.ConfigTimeout)
+		err = r.TransferTo(ctx, rep.Node)
 		cancel()
 		if err == nil {
 			return
 		}
-		r.logger.Warn("handing over", "error", err)
+		r.Logger.Warn("handing over", "error", err)
 	}
 }
 
@@ -379,7 +381,7 @@ func (p *pacer) pace(n int64) error {
 // verify reads all files of all snapshots. One that is removed meanwhile is no
 // failure.
 func (s *snapStore) verify(pace func(int64) error) error {
-	names, err := dirNames(s.snapshots())
+	names, err := datadir.DirNames(s.snapshots())
 	if err != nil {
 		return fmt.Errorf("listing snapshots: %w", err)
 	}

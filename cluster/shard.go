@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/engine/state"
 	"github.com/keelstate/keelstate/internal/base"
@@ -26,8 +27,8 @@ const metadataWait = time.Second
 func (r *replica) takeOffice(ctx context.Context, raftNode *raft.Raft, _ uint64) (uint64, error) {
 	// Everything before is applied after a barrier: whether the shard was
 	// founded is then known.
-	if err := r.awaitIn(ctx, raftNode.Barrier(enqueueTimeout)); err != nil {
-		return 0, classify(err)
+	if err := r.AwaitIn(ctx, raftNode.Barrier(raftgroup.EnqueueTimeout)); err != nil {
+		return 0, raftgroup.Classify(err)
 	}
 	if r.machine.Header().M == 0 {
 		init, err := r.initCommand()
@@ -35,13 +36,13 @@ func (r *replica) takeOffice(ctx context.Context, raftNode *raft.Raft, _ uint64)
 			return 0, err
 		}
 		if _, err := r.command(ctx, raftfsm.AppendInit(nil, init)); err != nil {
-			return 0, fmt.Errorf("founding %s: %w", r.id, err)
+			return 0, fmt.Errorf("founding %s: %w", r.ID, err)
 		}
 	}
 	out, err := r.command(ctx, raftfsm.AppendTermStart(nil, r.machine.Header().ClockMs))
 	failpoint.Hit("cluster.office.term-start-applied")
 	if err != nil {
-		return 0, fmt.Errorf("starting a term of %s: %w", r.id, err)
+		return 0, fmt.Errorf("starting a term of %s: %w", r.ID, err)
 	}
 	return out.ClockMs, ctx.Err()
 }
@@ -51,23 +52,23 @@ func (r *replica) initCommand() (raftfsm.Init, error) {
 	if err != nil {
 		return raftfsm.Init{}, err
 	}
-	rec, c := v.Shard(r.id), v.Cluster()
+	rec, c := v.Shard(r.ID), v.Cluster()
 	if rec == nil || c == nil {
 		return raftfsm.Init{}, base.ErrNotReady
 	}
-	return raftfsm.Init{Group: r.id, Range: r.rng, M: c.KeyGroups, Epoch: rec.Epoch, Birth: rec.Birth, Incarnation: c.Incarnation}, nil
+	return raftfsm.Init{Group: r.ID, Range: r.rng, M: c.KeyGroups, Epoch: rec.Epoch, Birth: rec.Birth, Incarnation: c.Incarnation}, nil
 }
 
 // command proposes one command of the leader's own and waits for its outcome, no
 // longer than ctx.
 func (r *replica) command(ctx context.Context, cmd []byte) (*raftfsm.Outcome, error) {
-	timeout := enqueueTimeout
+	timeout := raftgroup.EnqueueTimeout
 	if at, ok := ctx.Deadline(); ok {
 		timeout = max(1, min(timeout, time.Until(at))) // 0 would be for ever
 	}
-	f := r.raft.Apply(cmd, timeout)
-	if err := r.awaitIn(ctx, f); err != nil {
-		return nil, classify(err)
+	f := r.Raft.Apply(cmd, timeout)
+	if err := r.AwaitIn(ctx, f); err != nil {
+		return nil, raftgroup.Classify(err)
 	}
 	out, ok := f.Response().(*raftfsm.Outcome)
 	if !ok {
@@ -78,22 +79,22 @@ func (r *replica) command(ctx context.Context, cmd []byte) (*raftfsm.Outcome, er
 
 // propose is the proposer's way into Raft.
 func (r *replica) propose(entry []byte, timeout time.Duration) raft.ApplyFuture {
-	return r.raft.Apply(entry, timeout)
+	return r.Raft.Apply(entry, timeout)
 }
 
 // stampEntry gives the proposer the stamp of an entry.
 func (r *replica) stampEntry() (uint64, error) {
-	o, err := r.leading()
+	o, err := r.Leading()
 	if err != nil {
 		return 0, err
 	}
-	return o.clock.NowMs(), nil
+	return o.Clock.NowMs(), nil
 }
 
 // healthy refuses what a damaged replica must not serve.
 func (r *replica) healthy() error {
 	if why := r.damage.Load(); why != nil {
-		id := r.id
+		id := r.ID
 		return &base.Error{Cause: base.ErrDamaged, Group: &id, Ordinal: -1, Hint: *why}
 	}
 	return nil
@@ -119,7 +120,7 @@ func (r *replica) admit(ctx context.Context, route Route, req *raftfsm.Request) 
 	if err := r.healthy(); err != nil {
 		return w, err
 	}
-	if _, err := r.leading(); err != nil {
+	if _, err := r.Leading(); err != nil {
 		return w, err
 	}
 	if err := r.machine.CheckIncarnation(req); err != nil {
@@ -224,7 +225,7 @@ func (r *replica) declareAll(ctx context.Context, v *meta.View) error {
 	case r.declaring <- struct{}{}:
 		defer func() { <-r.declaring }()
 	case <-ctx.Done():
-		return fmt.Errorf("declaring states in %s: %w: %w", r.id, base.ErrNotReady, ctx.Err())
+		return fmt.Errorf("declaring states in %s: %w: %w", r.ID, base.ErrNotReady, ctx.Err())
 	}
 	h := r.machine.Header()
 	var decls []state.Declaration
@@ -248,7 +249,7 @@ func (r *replica) declareAll(ctx context.Context, v *meta.View) error {
 		}
 	}
 	if _, err := r.command(ctx, raftfsm.AppendDeclare(nil, decls)); err != nil {
-		return fmt.Errorf("declaring states in %s: %w: %w", r.id, base.ErrNotReady, err)
+		return fmt.Errorf("declaring states in %s: %w: %w", r.ID, base.ErrNotReady, err)
 	}
 	return nil
 }
@@ -309,10 +310,10 @@ func fieldError(err error, path string, ordinal int) error {
 // detailed gives an error the shard's name and the leader's.
 func (r *replica) detailed(err error) *base.Error {
 	e := *asError(err)
-	id := r.id
+	id := r.ID
 	e.Group = &id
 	if e.LeaderHint == "" && errors.Is(e.Cause, base.ErrNotLeader) {
-		e.LeaderHint = r.leaderNode()
+		e.LeaderHint = r.LeaderNode()
 	}
 	return &e
 }

@@ -7,6 +7,7 @@ import (
 	"runtime"
 	"time"
 
+	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/engine/state"
 	"github.com/keelstate/keelstate/internal/base"
@@ -20,13 +21,13 @@ func (r *replica) view(ctx context.Context, route Route) (*raftfsm.ReadView, err
 		return nil, err
 	}
 	start := time.Now()
-	index, err := r.readIndex(ctx)
+	index, err := r.ReadIndex(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if err := r.machine.WaitApplied(ctx, index); err != nil {
 		if ctx.Err() != nil {
-			return nil, notServed(ctx)
+			return nil, raftgroup.NotServed(ctx)
 		}
 		return nil, err
 	}
@@ -53,7 +54,7 @@ func (r *replica) declareForRead(ctx context.Context, route Route, id engine.Fam
 	if !lacks(r.machine.Header(), v.StateByID(uint32(id))) {
 		return nil
 	}
-	if _, err := r.leading(); err != nil {
+	if _, err := r.Leading(); err != nil {
 		return err
 	}
 	return r.declareAll(ctx, v)
@@ -111,7 +112,7 @@ func (r *replica) answerFrom(ctx context.Context, v *raftfsm.ReadView, req *Read
 	case engineReads <- struct{}{}:
 		defer func() { <-engineReads }()
 	case <-ctx.Done():
-		return nil, notServed(ctx)
+		return nil, raftgroup.NotServed(ctx)
 	}
 	reply.Answers, err = answerQueries(v.ReadMany, queries, failed, req.Room)
 	if err != nil {

@@ -64,7 +64,7 @@ func (r *replica) storedFiles(m *snapshot.Manifest, peer snapshot.Source) *store
 // do, the other is tried; what has come stays.
 func (r *replica) fetchFiles(ctx context.Context, m *snapshot.Manifest, peer snapshot.Source, dir string, o snapshot.FetchOptions) error {
 	leader := countedSource{peer, r.metrics.fetchedFrom(fromPeer)}
-	key := fetchKey{group: r.id}
+	key := fetchKey{group: r.ID}
 	defer r.node.fetches.remove(func(k fetchKey) bool { return k == key })
 	fetch := func(src snapshot.Source) error {
 		o.Progress = r.node.fetches.begin(key, m.Bytes(), r.metrics).note
@@ -79,7 +79,7 @@ func (r *replica) fetchFiles(ctx context.Context, m *snapshot.Manifest, peer sna
 		if err == nil || ctx.Err() != nil {
 			return err
 		}
-		r.logger.Warn("fetching a snapshot from the object store; going on from the leader", "error", err)
+		r.Logger.Warn("fetching a snapshot from the object store; going on from the leader", "error", err)
 		return fetch(leader)
 	}
 	err := fetch(leader)
@@ -88,6 +88,6 @@ func (r *replica) fetchFiles(ctx context.Context, m *snapshot.Manifest, peer sna
 	if !errors.Is(err, base.ErrCorrupt) && !errors.Is(err, base.ErrNotFound) || ctx.Err() != nil {
 		return err
 	}
-	r.logger.Warn("fetching a snapshot from the leader; going on from the object store", "error", err)
+	r.Logger.Warn("fetching a snapshot from the leader; going on from the object store", "error", err)
 	return fetch(stored)
 }

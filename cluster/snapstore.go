@@ -21,6 +21,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/keelstate/keelstate/cluster/internal/datadir"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/failpoint"
 	"github.com/keelstate/keelstate/snapshot"
@@ -87,12 +88,12 @@ func openSnapStore(dir string, logger *slog.Logger, remove func(path string) err
 	}
 	// What a crash left unfinished under a temporary name was never visible; of
 	// what was being fetched the newest is kept, to be resumed.
-	if err := removeExcept(s.snapshots(), remove, func(name string) bool { return !strings.HasPrefix(name, "tmp-") }); err != nil {
+	if err := datadir.RemoveExcept(s.snapshots(), remove, func(name string) bool { return !strings.HasPrefix(name, "tmp-") }); err != nil {
 		return nil, fmt.Errorf("opening snapshot store: %w", err)
 	}
 	newest, err := newestFetch(s.incoming())
 	if err == nil {
-		err = removeExcept(s.incoming(), remove, func(name string) bool { return name == newest })
+		err = datadir.RemoveExcept(s.incoming(), remove, func(name string) bool { return name == newest })
 	}
 	if err != nil {
 		return nil, fmt.Errorf("opening snapshot store: %w", err)
@@ -108,21 +109,6 @@ func (s *snapStore) makeDirs() error {
 		}
 	}
 	return nil
-}
-
-// removeExcept removes the entries of a directory that are not to be kept.
-func removeExcept(dir string, remove func(path string) error, keep func(name string) bool) error {
-	names, err := dirNames(dir)
-	if err != nil {
-		return err
-	}
-	var errs []error
-	for _, n := range names {
-		if !keep(n) {
-			errs = append(errs, remove(filepath.Join(dir, n)))
-		}
-	}
-	return errors.Join(errs...)
 }
 
 // newestFetch is the directory that was changed last, empty if there is none.
@@ -142,18 +128,6 @@ func newestFetch(dir string) (string, error) {
 
 func (s *snapStore) incoming() string  { return filepath.Join(s.dir, "incoming") }
 func (s *snapStore) snapshots() string { return filepath.Join(s.dir, "snapshots") }
-
-func dirNames(dir string) ([]string, error) {
-	entries, err := os.ReadDir(dir)
-	if err != nil {
-		return nil, err
-	}
-	names := make([]string, 0, len(entries))
-	for _, e := range entries {
-		names = append(names, e.Name())
-	}
-	return names, nil
-}
 
 func manifestSum(manifest []byte) string {
 	sum := sha256.Sum256(manifest)
@@ -192,7 +166,7 @@ func (s *snapStore) List() ([]*raft.SnapshotMeta, error) {
 }
 
 func (s *snapStore) list() ([]*snapMeta, error) {
-	names, err := dirNames(s.snapshots())
+	names, err := datadir.DirNames(s.snapshots())
 	if err != nil {
 		return nil, fmt.Errorf("listing snapshots: %w", err)
 	}
@@ -390,7 +364,7 @@ func (k *snapSink) Close() error {
 	}
 	// Fetches that were given up: this snapshot is newer than theirs. One that
 	// runs at this moment starts again if it must.
-	if err := removeExcept(s.incoming(), s.remove, s.isBusy); err != nil {
+	if err := datadir.RemoveExcept(s.incoming(), s.remove, s.isBusy); err != nil {
 		s.logger.Warn("removing fetches that were given up", "error", err)
 	}
 	return nil
@@ -437,17 +411,17 @@ func (k *snapSink) fill(tmp string, raw []byte, manifest *snapshot.Manifest) err
 	if err != nil {
 		return err
 	}
-	if err := writeFileDurably(filepath.Join(tmp, "META"), meta); err != nil {
+	if err := datadir.WriteFileDurably(filepath.Join(tmp, "META"), meta); err != nil {
 		return err
 	}
 	failpoint.Hit("cluster.snapshot.before-manifest")
-	if err := writeFileDurably(filepath.Join(tmp, "MANIFEST"), raw); err != nil {
+	if err := datadir.WriteFileDurably(filepath.Join(tmp, "MANIFEST"), raw); err != nil {
 		return err
 	}
 	if err := os.Rename(from, filepath.Join(tmp, "files")); err != nil {
 		return err
 	}
-	if err := errors.Join(syncDir(tmp), syncDir(s.incoming())); err != nil {
+	if err := errors.Join(datadir.SyncDir(tmp), datadir.SyncDir(s.incoming())); err != nil {
 		return err
 	}
 	if err := failpoint.Err("cluster.snapshot.before-rename"); err != nil {
@@ -457,7 +431,7 @@ func (k *snapSink) fill(tmp string, raw []byte, manifest *snapshot.Manifest) err
 		return err
 	}
 	failpoint.Hit("cluster.snapshot.before-dir-sync")
-	return syncDir(s.snapshots())
+	return datadir.SyncDir(s.snapshots())
 }
 
 // checkSizes makes sure, cheaply, that the prepared files are those of the
@@ -497,5 +471,5 @@ func (s *snapStore) stage(ctx context.Context, checkpoint string, m *snapshot.Ma
 	if err := os.Rename(checkpoint, to); err != nil {
 		return nil, fmt.Errorf("staging checkpoint: %w", err)
 	}
-	return raw, syncDir(s.incoming())
+	return raw, datadir.SyncDir(s.incoming())
 }

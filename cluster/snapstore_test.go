@@ -17,6 +17,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/keelstate/keelstate/cluster/internal/datadir"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/keygroup"
 	"github.com/keelstate/keelstate/snapshot"
@@ -198,7 +199,7 @@ func TestSnapStoreNeverListsHalfASnapshot(t *testing.T) {
 				t.Errorf("%s: listed %v", name, got)
 			}
 			s = newSnapStore(t, dir)
-			if left, err := dirNames(s.snapshots()); err != nil || !slices.Equal(left, []string{whole}) {
+			if left, err := datadir.DirNames(s.snapshots()); err != nil || !slices.Equal(left, []string{whole}) {
 				t.Errorf("%s: after a start the directory holds %v, %v", name, left, err)
 			}
 		}
@@ -211,7 +212,7 @@ func TestSnapSinkFailsWithoutATrace(t *testing.T) {
 	s := newSnapStore(t, t.TempDir())
 	check := func(name string) {
 		t.Helper()
-		if left, err := dirNames(s.snapshots()); err != nil || len(left) != 0 {
+		if left, err := datadir.DirNames(s.snapshots()); err != nil || len(left) != 0 {
 			t.Errorf("%s: left %v, %v", name, left, err)
 		}
 	}

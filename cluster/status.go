@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
 	"github.com/keelstate/keelstate/internal/base"
 )
 
@@ -32,7 +33,7 @@ func (n *Node) NodeStatus(context.Context) (*NodeStatus, error) {
 		}
 	}
 	if s := n.system.Load(); s != nil {
-		gs := s.group.status()
+		gs := groupStatus(&s.Group)
 		gs.Applied = s.store.Snapshot().AppliedIndex()
 		gs.Ready = true
 		st.Groups = append(st.Groups, gs)
@@ -50,17 +51,17 @@ func (n *Node) NodeStatus(context.Context) (*NodeStatus, error) {
 	return st, nil
 }
 
-// status of what every group has.
-func (g *group) status() GroupStatus {
-	st := GroupStatus{Group: g.id, Replica: g.replica, State: "stopped"}
-	if g.raft == nil {
+// groupStatus is the part of the status that every group has.
+func groupStatus(g *raftgroup.Group) GroupStatus {
+	st := GroupStatus{Group: g.ID, Replica: g.Replica, State: "stopped"}
+	if g.Raft == nil {
 		return st
 	}
-	st.Term, st.Commit, st.Applied, st.Last = g.raft.CurrentTerm(), g.raft.CommitIndex(), g.raft.AppliedIndex(), g.raft.LastIndex()
-	st.Leader, st.LogBytes = g.leaderNode(), g.log.Bytes()
-	_, self, err := g.voters()
+	st.Term, st.Commit, st.Applied, st.Last = g.Raft.CurrentTerm(), g.Raft.CommitIndex(), g.Raft.AppliedIndex(), g.Raft.LastIndex()
+	st.Leader, st.LogBytes = g.LeaderNode(), g.Log.Bytes()
+	_, self, err := g.Voters()
 	st.Voter = err == nil && self
-	switch g.raft.State() {
+	switch g.Raft.State() {
 	case raft.Leader:
 		st.State = "leader"
 	case raft.Candidate:
@@ -75,7 +76,7 @@ func (g *group) status() GroupStatus {
 }
 
 func (r *replica) status() GroupStatus {
-	st := r.group.status()
+	st := groupStatus(&r.Group)
 	if why := r.damage.Load(); why != nil {
 		st.State, st.Damage = "damaged", *why
 	}
@@ -103,16 +104,16 @@ func (r *replica) status() GroupStatus {
 // be bounded (behind). Whether the group has a quorum is no matter of this node.
 func (r *replica) ready() string {
 	if why := r.damage.Load(); why != nil {
-		return fmt.Sprintf("replica of %s is damaged and being rebuilt", r.id)
+		return fmt.Sprintf("replica of %s is damaged and being rebuilt", r.ID)
 	}
-	if r.raft == nil {
-		return fmt.Sprintf("replica of %s is not started", r.id)
+	if r.Raft == nil {
+		return fmt.Sprintf("replica of %s is not started", r.ID)
 	}
-	if r.raft.State() == raft.Shutdown {
-		return fmt.Sprintf("replica of %s was stopped by its log", r.id)
+	if r.Raft.State() == raft.Shutdown {
+		return fmt.Sprintf("replica of %s was stopped by its log", r.ID)
 	}
 	if !r.member() {
-		return fmt.Sprintf("replica of %s is not a member yet", r.id)
+		return fmt.Sprintf("replica of %s is not a member yet", r.ID)
 	}
 	return r.behind()
 }
@@ -169,15 +170,11 @@ func (n *Node) whyNoMetadata() string {
 	if n.Identity().Rejoin {
 		why += "; its raft log was lost and it asks its peers to be taken in again"
 	}
-	if s := n.system.Load(); s != nil && s.leaderNode() == "" {
+	if s := n.system.Load(); s != nil && s.LeaderNode() == "" {
 		why += "; it knows no leader of the system group"
 	}
 	return why
 }
-
-// liveLimit is how old the oldest fsync in flight may be before the node counts
-// as hung.
-const liveLimit = 30 * time.Second
 
 // Live says whether the process and its disk answer, and whether every group of
 // the node goes on; it never fails for lack of a quorum.
@@ -185,7 +182,7 @@ func (n *Node) Live() error {
 	if err := n.log.Err(); err != nil {
 		return err
 	}
-	if age := n.log.OldestPendingSync(); age > liveLimit {
+	if age := n.log.OldestPendingSync(); age > raftgroup.LiveLimit {
 		return fmt.Errorf("an fsync of the raft log has not returned for %s: %w", age.Round(time.Second), base.ErrDiskFailed)
 	}
 	if n.disk.hung.Load() {
@@ -315,4 +312,14 @@ func missingVoters(s *ClusterStatus) []string {
 		out = append(out, fmt.Sprintf("the system group has %d voters that can be reached, not %d: one is being rebuilt", systemVoters, want))
 	}
 	return out
+}
+
+// groupsLive fails for a group of this node that hangs.
+func (n *Node) groupsLive(now time.Time) error {
+	for _, g := range n.groups() {
+		if why := g.Hangs(now, raftgroup.LiveLimit); why != "" {
+			return fmt.Errorf("%s: %s: %w", g.ID, why, base.ErrUnavailable)
+		}
+	}
+	return nil
 }

@@ -17,7 +17,7 @@ func (n *Node) SubmitWouldWait(route Route, req *raftfsm.Request) bool {
 		return false
 	}
 	h := r.machine.Header()
-	if o := r.office.Load(); lacksAny(h, v, req) || o != nil && !o.clockPoll.done.Load() && usesTTL(h, req) {
+	if o := r.Office.Load(); lacksAny(h, v, req) || o != nil && !o.ClockPoll.Done.Load() && usesTTL(h, req) {
 		return true
 	}
 	return req.BarrierSeen > h.Barrier || v.Revision() < route.MetadataRevision && !r.knows(v, req)

@@ -13,7 +13,7 @@ import (
 
 	"github.com/keelstate/keelstate/broadcast"
 	"github.com/keelstate/keelstate/broadcast/meta"
-	"github.com/keelstate/keelstate/cluster/raftlog"
+	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/failpoint"
 	"github.com/keelstate/keelstate/internal/nonkeyed/service"
@@ -26,7 +26,7 @@ const systemProposeTimeout = 10 * time.Second
 // system is this node's replica of the system group: the replicated map with
 // the cluster's metadata, a full copy on every node.
 type system struct {
-	group
+	raftgroup.Group
 	node   *Node
 	store  *broadcast.Store
 	mirror *meta.Mirror
@@ -52,11 +52,11 @@ func (n *Node) startSystem(generation uint64, bootstrap bool) (*system, error) {
 	s := &system{node: n, noting: make(chan struct{}, 1), store: broadcast.New(broadcast.Options{})}
 	s.mirror = meta.NewMirror(s.store)
 	s.nonKeyed = service.New(systemGroup{s}, s.store)
-	if err := n.initGroup(&s.group, base.SystemGroup, id, generation); err != nil {
+	if err := s.Init(n.ctx, n.groupOptions(base.SystemGroup), base.SystemGroup, id, generation); err != nil {
 		return nil, err
 	}
 	dir := filepath.Join(n.opts.DataDir, "system", fmt.Sprintf("%d", generation))
-	snaps, err := openSystemSnapshots(n.opts.DataDir, dir, s.raftLogger())
+	snaps, err := openSystemSnapshots(n.opts.DataDir, dir, s.RaftLogger())
 	if err != nil {
 		return nil, fmt.Errorf("opening the system group's snapshots: %w", err)
 	}
@@ -72,13 +72,13 @@ func (n *Node) startSystem(generation uint64, bootstrap bool) (*system, error) {
 		first = &raft.Configuration{Servers: []raft.Server{{
 			ID: raft.ServerID(id), Address: raft.ServerAddress(n.opts.NodeID), Suffrage: raft.Voter}}}
 	}
-	err = s.group.start(n.transport, groupHooks{
-		fsm: &systemFSM{store: s.store, fatal: n.fatal, changed: s.nonKeyed.Applied}, snaps: snaps,
-		takeOffice: s.takeOffice, changed: n.poke,
-		applied: func() uint64 { return s.store.Snapshot().AppliedIndex() },
+	err = s.Group.Start(n.transport, raftgroup.Hooks{
+		FSM: &systemFSM{store: s.store, fatal: n.fatal, changed: s.nonKeyed.Applied}, Snaps: snaps,
+		TakeOffice: s.takeOffice, Changed: n.poke,
+		Applied: func() uint64 { return s.store.Snapshot().AppliedIndex() },
 		// A log that does not fit its promises is looked at by checkSystem at the
 		// next start.
-		stopped: n.fatal,
+		Stopped: n.fatal,
 	}, first)
 	if err != nil {
 		return nil, err
@@ -96,16 +96,16 @@ func (s *system) checkRestart(snaps raft.SnapshotStore) (end uint64, err error) 
 	if len(metas) > 0 {
 		end = metas[0].Index
 	}
-	first, err := s.log.FirstIndex()
+	first, err := s.Log.FirstIndex()
 	if err != nil {
 		return 0, err
 	}
-	last, err := s.log.LastIndex()
+	last, err := s.Log.LastIndex()
 	if err != nil {
 		return 0, err
 	}
 	if last > 0 && last < end { // a crash within the installation of a snapshot
-		return end, s.log.DeleteRange(first, last)
+		return end, s.Log.DeleteRange(first, last)
 	}
 	if first > end+1 {
 		return 0, fmt.Errorf("the system group's log starts at %d, its newest snapshot ends at %d: %w", first, end, base.ErrDamaged)
@@ -129,11 +129,11 @@ func (s *system) restore(snaps raft.SnapshotStore, end uint64) error {
 			return err
 		}
 	}
-	applied, err := s.log.GetUint64([]byte(appliedKey))
+	applied, err := s.Log.GetUint64([]byte(appliedKey))
 	if err != nil && err.Error() != base.ErrNotFound.Error() {
 		return fmt.Errorf("reading what was applied: %w", err)
 	}
-	last, err := s.log.LastIndex()
+	last, err := s.Log.LastIndex()
 	if err != nil {
 		return err
 	}
@@ -142,7 +142,7 @@ func (s *system) restore(snaps raft.SnapshotStore, end uint64) error {
 	}
 	for i := end + 1; i <= min(applied, last); i++ {
 		var e raft.Log
-		if err := s.log.GetLog(i, &e); err != nil {
+		if err := s.Log.GetLog(i, &e); err != nil {
 			return fmt.Errorf("reading entry %d: %w", i, err)
 		}
 		if e.Type != raft.LogCommand {
@@ -177,7 +177,7 @@ func (s *system) restoreSnapshot(snaps raft.SnapshotStore, id string) error {
 func (s *system) note() error {
 	select {
 	case s.noting <- struct{}{}:
-	case <-s.ctx.Done():
+	case <-s.Ctx.Done():
 		return fmt.Errorf("noting the metadata: %w", base.ErrClosed)
 	}
 	defer func() { <-s.noting }()
@@ -186,7 +186,7 @@ func (s *system) note() error {
 		return nil
 	}
 	failpoint.Hit("cluster.metadata.before-note")
-	if err := s.log.SetUint64([]byte(appliedKey), snap.AppliedIndex()); err != nil {
+	if err := s.Log.SetUint64([]byte(appliedKey), snap.AppliedIndex()); err != nil {
 		return fmt.Errorf("noting metadata revision %d: %w", snap.Revision(), err)
 	}
 	s.noted = snap.Revision()
@@ -197,14 +197,14 @@ func (s *system) note() error {
 func (s *system) takeOffice(ctx context.Context, r *raft.Raft, _ uint64) (uint64, error) {
 	// Everything before is applied after a barrier: the clock is then the
 	// newest that any leader gave.
-	if err := s.awaitIn(ctx, r.Barrier(enqueueTimeout)); err != nil {
-		return 0, classify(err)
+	if err := s.AwaitIn(ctx, r.Barrier(raftgroup.EnqueueTimeout)); err != nil {
+		return 0, raftgroup.Classify(err)
 	}
 	start := time.Now()
 	committed := s.store.Snapshot().Clock()
-	clock := newLeaseClock(func() time.Duration { return time.Since(start) }, leaseStep(s.opts.CheckInterval), committed)
-	if err := s.awaitIn(ctx, r.Apply(broadcast.EncodeTick(clock.stampMs(committed)), enqueueTimeout)); err != nil {
-		return 0, classify(err)
+	clock := newLeaseClock(func() time.Duration { return time.Since(start) }, leaseStep(s.node.opts.CheckInterval), committed)
+	if err := s.AwaitIn(ctx, r.Apply(broadcast.EncodeTick(clock.stampMs(committed)), raftgroup.EnqueueTimeout)); err != nil {
+		return 0, raftgroup.Classify(err)
 	}
 	s.clock.Store(clock)
 	v, err := s.view()
@@ -227,7 +227,7 @@ const sessionGrace = 20 * time.Second
 func (s *system) stampMs() (uint64, error) {
 	c := s.clock.Load()
 	if c == nil {
-		return 0, s.notLeader()
+		return 0, s.NotLeader()
 	}
 	return c.stampMs(s.store.Snapshot().Clock()), nil
 }
@@ -240,7 +240,7 @@ func (n *Node) wallMs() uint64 { return uint64(max(n.opts.WallClock().UnixMilli(
 // may be ahead of it by one step, so that the lease may be so much longer, and is
 // never shorter.
 func (s *system) leaseFromMs(v *meta.View) uint64 {
-	return v.Clock() + uint64(leaseStep(s.opts.CheckInterval).Milliseconds())
+	return v.Clock() + uint64(leaseStep(s.node.opts.CheckInterval).Milliseconds())
 }
 
 // view is the newest metadata that this node knows.
@@ -266,7 +266,7 @@ func (s *system) sync(ctx context.Context) (*meta.View, error) {
 func (s *system) leaderIndex(ctx context.Context) (uint64, error) {
 	var index uint64
 	err := s.withLeader(ctx, func() error {
-		i, err := s.readIndex(ctx)
+		i, err := s.ReadIndex(ctx)
 		index = i
 		return err
 	}, func(leader base.NodeID) error {
@@ -284,12 +284,12 @@ func (s *system) leaderIndex(ctx context.Context) (uint64, error) {
 func (s *system) withLeader(ctx context.Context, local func() error, remote func(base.NodeID) error) error {
 	for {
 		var err error
-		leader := s.leaderNode()
+		leader := s.LeaderNode()
 		switch {
-		case s.raft.State() == raft.Leader:
+		case s.Raft.State() == raft.Leader:
 			err = local()
 		case leader == "" || leader == s.node.opts.NodeID:
-			err = s.notLeader()
+			err = s.NotLeader()
 		default:
 			err = remote(leader)
 		}
@@ -300,7 +300,7 @@ func (s *system) withLeader(ctx context.Context, local func() error, remote func
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("reaching the system group's leader: %w: %w", base.ErrNoQuorum, err)
-		case <-s.ctx.Done():
+		case <-s.Ctx.Done():
 			return base.ErrShuttingDown
 		case <-time.After(20 * time.Millisecond):
 		}
@@ -340,7 +340,7 @@ func (s *system) propose(ctx context.Context, txn broadcast.Txn) (broadcast.Resu
 
 // proposeHere proposes at this leader, with its own stamp, and waits no longer than ctx.
 func (s *system) proposeHere(ctx context.Context, txn broadcast.Txn) (broadcast.Result, error) {
-	if _, err := s.leading(); err != nil {
+	if _, err := s.Leading(); err != nil {
 		return broadcast.Result{}, err
 	}
 	stamp, err := s.stampMs()
@@ -353,9 +353,9 @@ func (s *system) proposeHere(ctx context.Context, txn broadcast.Txn) (broadcast.
 		return broadcast.Result{}, err
 	}
 	failpoint.Hit("cluster.metadata.before-propose")
-	f := s.raft.Apply(cmd, enqueueTimeout)
-	if err := s.awaitIn(ctx, f); err != nil {
-		return broadcast.Result{}, classify(err)
+	f := s.Raft.Apply(cmd, raftgroup.EnqueueTimeout)
+	if err := s.AwaitIn(ctx, f); err != nil {
+		return broadcast.Result{}, raftgroup.Classify(err)
 	}
 	r, ok := f.Response().(systemResult)
 	if !ok {
@@ -420,7 +420,7 @@ func (s *system) serveSystem() {
 		return s.nonKeyed.Serve(ctx, req)
 	})
 	t.Handle(methodSystemIndex, func(ctx context.Context, _ base.NodeID, _ []byte) ([]byte, error) {
-		index, err := s.readIndex(ctx)
+		index, err := s.ReadIndex(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -430,25 +430,14 @@ func (s *system) serveSystem() {
 
 // snapshotIfLarge cuts the system group's log by bytes.
 func (s *system) snapshotIfLarge() error {
-	if s.log.Bytes() < s.node.opts.LogMaxBytes/4 {
+	if s.Log.Bytes() < s.node.opts.LogMaxBytes/4 {
 		return nil
 	}
-	if err := s.raft.ReloadConfig(s.reloadable(s.log, s.node.opts.LogKeepBytes/4)); err != nil {
+	if err := s.Raft.ReloadConfig(s.Reloadable(s.Log, s.node.opts.LogKeepBytes/4)); err != nil {
 		return err
 	}
-	if err := s.raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
+	if err := s.Raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
 		return fmt.Errorf("taking a snapshot of the system group: %w", err)
 	}
 	return nil
-}
-
-// reloadable is the raft setting that keeps about keep bytes of log behind a
-// snapshot.
-func (g *group) reloadable(log *raftlog.GroupLog, keep uint64) raft.ReloadableConfig {
-	rc := g.raft.ReloadableConfig()
-	last, err := log.LastIndex()
-	if cut := log.IndexForBytes(keep); err == nil && last >= cut {
-		rc.TrailingLogs = last - cut
-	}
-	return rc
 }

@@ -6,6 +6,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/keelstate/keelstate/cluster/internal/datadir"
 )
 
 // retainSystemSnapshots is how many snapshots of the system group are kept.
@@ -21,7 +23,7 @@ type systemSnapshots struct {
 }
 
 func openSystemSnapshots(root, dir string, logger hclog.Logger) (*systemSnapshots, error) {
-	if err := makeDirs(root, filepath.Join(dir, "snapshots")); err != nil {
+	if err := datadir.MakeDirs(root, filepath.Join(dir, "snapshots")); err != nil {
 		return nil, err
 	}
 	files, err := raft.NewFileSnapshotStoreWithLogger(dir, retainSystemSnapshots, logger)
@@ -62,7 +64,7 @@ func (k *systemSink) Close() error {
 	if err := k.SnapshotSink.Close(); err != nil {
 		return err
 	}
-	if err := syncDir(filepath.Join(k.dir, k.ID())); err != nil {
+	if err := datadir.SyncDir(filepath.Join(k.dir, k.ID())); err != nil {
 		return fmt.Errorf("making snapshot %s of the system group durable: %w", k.ID(), err)
 	}
 	return nil

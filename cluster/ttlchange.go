@@ -79,7 +79,7 @@ func (n *Node) callExpiry(ctx context.Context, q shardRequest) (applied uint64, 
 
 // serveExpiry is the leader's side of callExpiry.
 func (r *replica) serveExpiry(ctx context.Context, q shardRequest) (applied uint64, err error) {
-	if _, err := r.leading(); err != nil {
+	if _, err := r.Leading(); err != nil {
 		return 0, err
 	}
 	v, err := r.node.waitMeta(ctx, q.Revision)

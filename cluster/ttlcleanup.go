@@ -78,13 +78,13 @@ func (r *replica) checkExpiry() {
 		return
 	}
 	if r.machine.HasMarks() { // a mark that nobody asks for must not hold back cleanup
-		r.hashedAt.setFirst(time.Now().Add(hashWait - markKept))
+		r.hashedAt.SetFirst(time.Now().Add(hashWait - markKept))
 	}
 	if _, err := r.machine.PublishHorizons(); err != nil {
-		r.logger.Warn("updating the compaction filter", "error", err)
+		r.Logger.Warn("updating the compaction filter", "error", err)
 	}
 	r.cleanBeside(&r.cleanup.reclaiming, states, r.reclaimExpired)
-	if _, err := r.leading(); err == nil {
+	if _, err := r.Leading(); err == nil {
 		r.cleanBeside(&r.cleanup.removing, states, r.removeExpired)
 	}
 }
@@ -93,14 +93,14 @@ func (r *replica) cleanBeside(running *atomic.Bool, states []*state.Declaration,
 	if !running.CompareAndSwap(false, true) {
 		return
 	}
-	r.spawn(func() {
+	r.Spawn(func() {
 		defer running.Store(false)
 		for _, d := range states {
-			if r.ctx.Err() != nil {
+			if r.Ctx.Err() != nil {
 				return
 			}
 			if err := clean(d); err != nil {
-				r.logger.Debug("cleaning up expired values", "state", d.ID, "error", r.suspect(err))
+				r.Logger.Debug("cleaning up expired values", "state", d.ID, "error", r.suspect(err))
 			}
 		}
 	})
@@ -109,7 +109,7 @@ func (r *replica) cleanBeside(running *atomic.Bool, states []*state.Declaration,
 // removeExpired is the leader's part: cleanup on read and incremental cleanup.
 func (r *replica) removeExpired(d *state.Declaration) error {
 	if followsClock(d) {
-		if err := r.freshenClock(r.ctx, idleTickMs); err != nil {
+		if err := r.freshenClock(r.Ctx, idleTickMs); err != nil {
 			return err
 		}
 	}
@@ -128,7 +128,7 @@ func (r *replica) removeExpired(d *state.Declaration) error {
 		}
 		keys, s.cursor = append(keys, more...), next
 	}
-	return r.proposeExpiry(r.ctx, raftfsm.ExpiryRemove, d, keys)
+	return r.proposeExpiry(r.Ctx, raftfsm.ExpiryRemove, d, keys)
 }
 
 // reclaimExpired is periodic compaction.
@@ -138,12 +138,12 @@ func (r *replica) reclaimExpired(d *state.Declaration) error {
 		return nil
 	}
 	defer func() { s.reclaimedAt = time.Now() }()
-	if _, err := r.leading(); err == nil {
-		if err := r.settle(r.ctx, d); err != nil {
+	if _, err := r.Leading(); err == nil {
+		if err := r.settle(r.Ctx, d); err != nil {
 			return err
 		}
 	}
-	return r.machine.Reclaim(r.ctx, d.ID, r.publishHorizons)
+	return r.machine.Reclaim(r.Ctx, d.ID, r.publishHorizons)
 }
 
 // settle hides, on all replicas at one index, the expired values that a state still
@@ -165,7 +165,7 @@ func (r *replica) publishHorizons() error {
 	if len(r.machine.Header().Expiring()) == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(r.ctx, viewWait)
+	ctx, cancel := context.WithTimeout(r.Ctx, viewWait)
 	defer cancel()
 	retry := time.NewTicker(viewWait / 100)
 	defer retry.Stop()
@@ -176,7 +176,7 @@ func (r *replica) publishHorizons() error {
 		select {
 		case <-retry.C:
 		case <-ctx.Done():
-			return r.ctx.Err()
+			return r.Ctx.Err()
 		}
 	}
 }
@@ -193,7 +193,7 @@ func (r *replica) purgeCut(ctx context.Context, c *cut) (err error) {
 	defer func() { err = errors.Join(err, r.node.remover.remove(work)) }()
 	store, err := r.node.opts.Driver.Open(work)
 	if err != nil {
-		return fmt.Errorf("opening the savepoint of %s to remove expired values: %w", r.id, err)
+		return fmt.Errorf("opening the savepoint of %s to remove expired values: %w", r.ID, err)
 	}
 	if err = raftfsm.PurgeExpired(ctx, store); err == nil {
 		err = store.Checkpoint(c.dir)

@@ -2,10 +2,8 @@ package cluster
 
 import (
 	"context"
-	"sync"
-	"sync/atomic"
-	"time"
 
+	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
 	"github.com/keelstate/keelstate/engine/state"
 	"github.com/keelstate/keelstate/raftfsm"
 )
@@ -13,40 +11,17 @@ import (
 // freshClockMs is how old the shard clock may be for a read of a state with a TTL (W5).
 const freshClockMs = 50
 
-// clockPoll is the first poll of a quorum's clocks in a leader's term.
-type clockPoll struct {
-	once sync.Once
-	done atomic.Bool
-}
-
 // ttlClock returns the leader's clock once it was compared with a quorum's. A new
 // leader starts at the last logged time, which may be long ago.
-func (r *replica) ttlClock() (*leaderClock, error) {
-	o, err := r.leading()
+func (r *replica) ttlClock() (*raftgroup.LeaderClock, error) {
+	o, err := r.Leading()
 	if err != nil {
 		return nil, err
 	}
-	if !o.clockPoll.done.Load() {
-		o.clockPoll.once.Do(func() { r.steerClock(o, r.pollMembers()) })
+	if !o.ClockPoll.Done.Load() {
+		o.ClockPoll.Once.Do(func() { r.steerClock(o, r.PollMembers()) })
 	}
-	return o.clock, nil
-}
-
-// leadMs returns the latest time that it may really be, or 0 if the clock is not
-// behind that. A value with this timestamp does not expire early while the clock
-// catches up. The node's own wall clock counts only if no quorum contradicts it.
-func (c *leaderClock) leadMs(wall time.Time) uint64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.advanceLocked()
-	now, latest := c.mu.stamp.Milliseconds(), (c.mu.stamp + max(c.mu.slew, 0)).Milliseconds()
-	if own := wall.UnixMilli(); !c.mu.steered || own-latest <= 2*clockAgreement.Milliseconds() {
-		latest = max(latest, own)
-	}
-	if latest == now {
-		return 0
-	}
-	return uint64(latest)
+	return o.Clock, nil
 }
 
 // stampWrite sets the timestamps of a request's mutations. An event time is kept only
@@ -59,7 +34,7 @@ func (r *replica) stampWrite(req *raftfsm.Request) error {
 		if err != nil {
 			return err
 		}
-		lead = clock.leadMs(r.node.opts.WallClock())
+		lead = clock.LeadMs(r.node.opts.WallClock())
 	}
 	for i := range req.Mutations {
 		m := &req.Mutations[i]
@@ -106,7 +81,7 @@ func (r *replica) freshenClock(ctx context.Context, maxAgeMs uint64) error {
 	case r.ticking <- struct{}{}:
 		defer func() { <-r.ticking }()
 	case <-ctx.Done():
-		return notServed(ctx)
+		return raftgroup.NotServed(ctx)
 	}
 	if fresh() {
 		return nil

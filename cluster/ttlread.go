@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/engine/state"
 	"github.com/keelstate/keelstate/internal/base"
@@ -34,7 +35,7 @@ func (r *replica) repeatable(ctx context.Context, cmd []byte) error {
 	case err == nil:
 		return nil
 	case ctx.Err() != nil:
-		return notServed(ctx)
+		return raftgroup.NotServed(ctx)
 	case base.OutcomeOf(err) == base.OutcomeUnknown:
 		return &base.Error{Cause: base.ErrNotReady, Ordinal: -1, Hint: "logging the time of a state with a TTL: " + err.Error()}
 	}
@@ -56,7 +57,7 @@ func (r *replica) proposeExpiry(ctx context.Context, action raftfsm.ExpiryAction
 		}
 		e := raftfsm.Expiry{Action: action, State: d.ID, Keys: part}
 		if action == raftfsm.ExpiryRefresh && !d.TTL.EventTime {
-			e.Timestamp = clock.leadMs(r.node.opts.WallClock())
+			e.Timestamp = clock.LeadMs(r.node.opts.WallClock())
 		}
 		if err := r.repeatable(ctx, raftfsm.AppendExpiry(nil, clock.NowMs(), e)); err != nil {
 			return err

@@ -93,20 +93,20 @@ func (r *replica) flushForCheckpoint(c *meta.Checkpoint, s *meta.CheckpointShard
 	if !r.node.uploads.flushOnce(s.Attempt) {
 		return
 	}
-	r.spawn(func() {
+	r.Spawn(func() {
 		if r.planChangelog(c, s) {
-			_ = r.node.tellCheckpoint(r.ctx, c.Number, func(v *meta.View) (broadcast.Txn, error) {
-				return meta.ReportFlushedTxn(v, r.node.wallMs(), c.Number, r.id, s.Attempt)
+			_ = r.node.tellCheckpoint(r.Ctx, c.Number, func(v *meta.View) (broadcast.Txn, error) {
+				return meta.ReportFlushedTxn(v, r.node.wallMs(), c.Number, r.ID, s.Attempt)
 			})
 			return
 		}
 		if err := r.flush(); err != nil {
-			r.node.failUpload(r.ctx, c.Number, r.id, s.Attempt, fmt.Sprintf("flushing: %v", err))
+			r.node.failUpload(r.Ctx, c.Number, r.ID, s.Attempt, fmt.Sprintf("flushing: %v", err))
 			return
 		}
 		failpoint.Hit("cluster.upload.flushed")
-		_ = r.node.tellCheckpoint(r.ctx, c.Number, func(v *meta.View) (broadcast.Txn, error) {
-			return meta.ReportFlushedTxn(v, r.node.wallMs(), c.Number, r.id, s.Attempt)
+		_ = r.node.tellCheckpoint(r.Ctx, c.Number, func(v *meta.View) (broadcast.Txn, error) {
+			return meta.ReportFlushedTxn(v, r.node.wallMs(), c.Number, r.ID, s.Attempt)
 		})
 	})
 }
@@ -117,9 +117,9 @@ func (r *replica) flushForLinks(s *meta.CheckpointShard) {
 	if !r.node.uploads.flushOnce(s.Attempt) {
 		return
 	}
-	r.spawn(func() {
-		if err := r.flush(); err != nil && r.ctx.Err() == nil {
-			r.logger.Warn("flushing ahead of a barrier", "error", err)
+	r.Spawn(func() {
+		if err := r.flush(); err != nil && r.Ctx.Err() == nil {
+			r.Logger.Warn("flushing ahead of a barrier", "error", err)
 		}
 	})
 }
@@ -141,7 +141,7 @@ type cut struct {
 // beginUpload fixes the present instant, which is the barrier's, and uploads it
 // beside the apply goroutine, on which it is called.
 func (r *replica) beginUpload(b raftfsm.Barrier) {
-	ctx, cancel := context.WithCancel(r.ctx)
+	ctx, cancel := context.WithCancel(r.Ctx)
 	if !r.node.uploads.begin(b.Attempt, cancel) {
 		cancel()
 		return
@@ -151,12 +151,12 @@ func (r *replica) beginUpload(b raftfsm.Barrier) {
 	err := r.takeCut(&c)
 	c.took = time.Since(start)
 	r.metrics.barrierSeconds.Observe(c.took.Seconds())
-	r.spawn(func() {
+	r.Spawn(func() {
 		defer func() {
 			r.node.uploads.end(b.Attempt)
 			cancel()
 			if err := r.node.remover.remove(c.dir); err != nil {
-				r.logger.Warn("removing the files of an upload", "error", err)
+				r.Logger.Warn("removing the files of an upload", "error", err)
 			}
 		}()
 		if err == nil {
@@ -165,15 +165,15 @@ func (r *replica) beginUpload(b raftfsm.Barrier) {
 		switch {
 		case err == nil:
 			r.metrics.upload("done")
-		case r.ctx.Err() != nil: // the node says so when it starts again
+		case r.Ctx.Err() != nil: // the node says so when it starts again
 		case ctx.Err() != nil:
 			r.metrics.upload("abandoned")
-			r.logger.Info("an upload was given up: its checkpoint has ended", "checkpoint", b.Number)
+			r.Logger.Info("an upload was given up: its checkpoint has ended", "checkpoint", b.Number)
 		default:
 			_ = r.suspect(err)
 			r.metrics.upload("failed")
-			r.logger.Warn("uploading for a checkpoint", "checkpoint", b.Number, "error", err)
-			r.node.failUpload(r.ctx, b.Number, r.id, b.Attempt, err.Error())
+			r.Logger.Warn("uploading for a checkpoint", "checkpoint", b.Number, "error", err)
+			r.node.failUpload(r.Ctx, b.Number, r.ID, b.Attempt, err.Error())
 		}
 	})
 }
@@ -201,7 +201,7 @@ func (r *replica) upload(ctx context.Context, c *cut) error {
 	}
 	if c.log == nil {
 		if err := c.finish(); err != nil {
-			return fmt.Errorf("taking a checkpoint of %s: %w", r.id, err)
+			return fmt.Errorf("taking a checkpoint of %s: %w", r.ID, err)
 		}
 	}
 	failpoint.Hit("cluster.upload.begin")
@@ -227,7 +227,7 @@ func (r *replica) upload(ctx context.Context, c *cut) error {
 	}
 	m := manifestOf(c.header, r.node.opts.Driver.Name())
 	if m.Files, err = snapshot.HashFiles(ctx, c.dir, r.snaps.hashes); err != nil {
-		return fmt.Errorf("hashing the files of %s: %w", r.id, err)
+		return fmt.Errorf("hashing the files of %s: %w", r.ID, err)
 	}
 	o := snapshot.UploadOptions{Store: r.node.opts.Objects, Prefix: string(v.Cluster().ID), Attempt: c.barrier.Attempt}
 	if v.Checkpoint(c.barrier.Number).Savepoint {
@@ -262,7 +262,7 @@ func (r *replica) report(ctx context.Context, c *cut, m *snapshot.Manifest, up *
 	batches := meta.CutObjects(objects)
 	for _, batch := range batches[:max(len(batches)-1, 0)] {
 		err := r.node.tellCheckpoint(ctx, b.Number, func(v *meta.View) (broadcast.Txn, error) {
-			return meta.RegisterObjectsTxn(v, r.node.wallMs(), b.Number, r.id, b.Attempt, batch)
+			return meta.RegisterObjectsTxn(v, r.node.wallMs(), b.Number, r.ID, b.Attempt, batch)
 		})
 		if err != nil {
 			return fmt.Errorf("registering objects: %w", err)
@@ -283,12 +283,12 @@ func (r *replica) report(ctx context.Context, c *cut, m *snapshot.Manifest, up *
 		rep.BaseIndex, rep.LogBytes, rep.Segments = m.Changelog.Base.Index, m.Changelog.Bytes(), len(m.Changelog.Segments)
 	}
 	err := r.node.tellCheckpoint(ctx, b.Number, func(v *meta.View) (broadcast.Txn, error) {
-		return meta.ReportUploadedTxn(v, r.node.wallMs(), b.Number, r.id, b.Attempt, rep, last, up.Reused)
+		return meta.ReportUploadedTxn(v, r.node.wallMs(), b.Number, r.ID, b.Attempt, rep, last, up.Reused)
 	})
 	if err != nil {
 		return fmt.Errorf("reporting an upload: %w", err)
 	}
-	r.logger.Info("uploaded a shard for a checkpoint", "checkpoint", b.Number, "bytes", up.FullBytes, "new", up.NewBytes, "took", took)
+	r.Logger.Info("uploaded a shard for a checkpoint", "checkpoint", b.Number, "bytes", up.FullBytes, "new", up.NewBytes, "took", took)
 	return nil
 }
 

@@ -1,4 +1,4 @@
-package cluster
+package raftgroup
 
 import (
 	"testing"
@@ -21,7 +21,7 @@ func TestTimestampsLeadAClockThatIsBehind(t *testing.T) {
 		if step.quorum != 0 {
 			c.Steer(step.quorum)
 		}
-		if got := c.leadMs(time.UnixMilli(step.wall)); got != step.want {
+		if got := c.LeadMs(time.UnixMilli(step.wall)); got != step.want {
 			t.Errorf("%s: %d, want %d", step.what, got, step.want)
 		}
 	}

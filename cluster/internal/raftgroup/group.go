@@ -1,4 +1,4 @@
-package cluster
+package raftgroup
 
 import (
 	"cmp"
@@ -21,26 +21,25 @@ import (
 	"github.com/keelstate/keelstate/internal/logbridge"
 )
 
-// group is what every Raft group of this node has in common: the raft instance
+// Group is what every Raft group of this node has in common: the raft instance
 // on its part of the log and the transport, the office of a leader, and the
 // confirmation of linearizable reads. The system group and the shard replicas
 // build on it.
-type group struct {
-	id      base.GroupID
-	replica base.ReplicaID
+type Group struct {
+	ID      base.GroupID
+	Replica base.ReplicaID
 	opts    *Options
-	logger  *slog.Logger
-	metrics *groupMetrics
+	Logger  *slog.Logger
 
-	log   *raftlog.GroupLog
-	guard *raftlog.TermGuard
-	wire  *transport.Group
-	poll  poller
-	raft  *raft.Raft
+	Log   *raftlog.GroupLog
+	Guard *raftlog.TermGuard
+	Wire  *transport.Group
+	Poll  poller
+	Raft  *raft.Raft
 	reads *readIndexer
 
-	ctx    context.Context // ends when the group is closed
-	cancel context.CancelFunc
+	Ctx    context.Context // ends when the group is closed
+	Cancel context.CancelFunc
 	wg     sync.WaitGroup
 
 	// applied is the index of the newest command that was applied here.
@@ -61,29 +60,29 @@ type group struct {
 	// lateness orders the voters that are asked for a confirmation; owned by the
 	// round that runs.
 	lateness map[raft.ServerID]int
-	// pulse is what liveness is told by.
-	pulse pulse
+	// Pulse is what liveness is told by.
+	Pulse pulse
 	// transfers guards raft against a second transfer of its office (CL7).
 	transfers transfers
 	// ended ends when raft's goroutines have; end says so.
 	ended context.Context
 	end   context.CancelFunc
 
-	// office is set while this replica leads and its TermStart is applied.
-	office atomic.Pointer[office]
+	// Office is set while this replica leads and its TermStart is applied.
+	Office atomic.Pointer[Office]
 	// changed is told when leadership may have changed; it must not block.
 	changed func()
 	// silent is set while the node's disk hangs; nil: never.
 	silent *atomic.Bool
 }
 
-// office is a leader's term in which it may propose and serve (CL3).
-type office struct {
-	term  uint64
-	clock *leaderClock
+// Office is a leader's term in which it may propose and serve (CL3).
+type Office struct {
+	Term  uint64
+	Clock *LeaderClock
 	since time.Time
 
-	clockPoll clockPoll
+	ClockPoll clockPoll
 }
 
 // poller asks other nodes for the highest term they ever stored or voted.
@@ -91,33 +90,33 @@ type poller interface {
 	Poll(ctx context.Context, node base.NodeID, group base.GroupID) (transport.TermAnswer, error)
 }
 
-// hooks are what differs between the system group and a shard replica.
-type groupHooks struct {
-	fsm   raft.FSM
-	snaps checkedSnapshots
-	// giveUp has the replica rebuilt from its peers; may be nil.
-	giveUp func(error)
-	// prepare fetches the files of a snapshot before Raft sees it; may be nil.
-	prepare func(ctx context.Context, meta transport.SnapshotMeta, manifest []byte, from base.NodeID) error
-	// refused is told why a replica elsewhere did not take a snapshot; may be nil.
-	refused func(error)
-	// takeOffice proposes what a new leader proposes first, waits until it is
+// Hooks are what differs between the system group and a shard replica.
+type Hooks struct {
+	FSM   raft.FSM
+	Snaps checkedSnapshots
+	// GiveUp has the replica rebuilt from its peers; may be nil.
+	GiveUp func(error)
+	// Prepare fetches the files of a snapshot before Raft sees it; may be nil.
+	Prepare func(ctx context.Context, meta transport.SnapshotMeta, manifest []byte, from base.NodeID) error
+	// Refused is told why a replica elsewhere did not take a snapshot; may be nil.
+	Refused func(error)
+	// TakeOffice proposes what a new leader proposes first, waits until it is
 	// applied and returns the newest stamp of the group's clock.
-	takeOffice func(ctx context.Context, r *raft.Raft, term uint64) (stampMs uint64, err error)
-	// changed is told when leadership may have changed; it must not block.
-	changed func()
-	// applied is the index of the newest command that was applied here.
-	applied func() uint64
-	// stopped is told why the log or the term guard stopped the replica.
-	stopped func(error)
+	TakeOffice func(ctx context.Context, r *raft.Raft, term uint64) (stampMs uint64, err error)
+	// Changed is told when leadership may have changed; it must not block.
+	Changed func()
+	// Applied is the index of the newest command that was applied here.
+	Applied func() uint64
+	// Stopped is told why the log or the term guard stopped the replica.
+	Stopped func(error)
 }
 
 // raftConfig is the configuration of every raft instance (R1-R4; design,
 // section 9). Snapshots are taken by our own rule, by bytes, never by raft's; at
 // start every state machine is what it was before raft is started.
-func (g *group) raftConfig() *raft.Config {
+func (g *Group) raftConfig() *raft.Config {
 	c := raft.DefaultConfig()
-	c.LocalID = raft.ServerID(g.replica)
+	c.LocalID = raft.ServerID(g.Replica)
 	c.HeartbeatTimeout = g.opts.ElectionTimeout
 	c.ElectionTimeout = g.opts.ElectionTimeout
 	c.LeaderLeaseTimeout = g.opts.ElectionTimeout
@@ -130,44 +129,44 @@ func (g *group) raftConfig() *raft.Config {
 	c.TrailingLogs = 1 << 20
 	c.NoSnapshotRestoreOnStart = true
 	c.NoLegacyTelemetry = true
-	c.Logger = logbridge.New(g.logger, "raft")
+	c.Logger = logbridge.New(g.Logger, "raft")
 	return c
 }
 
-// start opens the transport of the group and starts raft on it. bootstrap is
+// Start opens the transport of the group and starts raft on it. bootstrap is
 // the first configuration if this replica founds the group; nil elsewhere.
-func (g *group) start(t *transport.Transport, h groupHooks, bootstrap *raft.Configuration) error {
-	if err := g.alignLog(h.snaps); err != nil {
-		return fmt.Errorf("starting group %s: %w", g.id, err)
+func (g *Group) Start(t *transport.Transport, h Hooks, bootstrap *raft.Configuration) error {
+	if err := g.alignLog(h.Snaps); err != nil {
+		return fmt.Errorf("starting group %s: %w", g.ID, err)
 	}
 	conf := g.raftConfig()
-	logs := raftlog.NewStoppingStore(g.log, g.stop)
+	logs := raftlog.NewStoppingStore(g.Log, g.stop)
 	if bootstrap != nil {
-		exists, err := raft.HasExistingState(logs, g.guard, h.snaps)
+		exists, err := raft.HasExistingState(logs, g.Guard, h.Snaps)
 		if err != nil {
-			return fmt.Errorf("starting group %s: %w", g.id, err)
+			return fmt.Errorf("starting group %s: %w", g.ID, err)
 		}
 		if !exists {
-			if err := raft.BootstrapCluster(conf, logs, g.guard, h.snaps, bootstrapTransport{}, *bootstrap); err != nil {
-				return fmt.Errorf("bootstrapping group %s: %w", g.id, err)
+			if err := raft.BootstrapCluster(conf, logs, g.Guard, h.Snaps, bootstrapTransport{}, *bootstrap); err != nil {
+				return fmt.Errorf("bootstrapping group %s: %w", g.ID, err)
 			}
 		}
 	}
-	wire, err := t.Group(g.id, transport.GroupOptions{Local: conf.LocalID, PrepareSnapshot: h.prepare, SnapshotRefused: h.refused,
-		HasSnapshot:  func(m transport.SnapshotMeta) (bool, error) { return g.hasSnapshot(h.snaps, m) },
-		SnapshotOver: func(index uint64) (uint64, error) { return g.snapshotOver(h.snaps, index) }})
+	wire, err := t.Group(g.ID, transport.GroupOptions{Local: conf.LocalID, PrepareSnapshot: h.Prepare, SnapshotRefused: h.Refused,
+		HasSnapshot:  func(m transport.SnapshotMeta) (bool, error) { return g.HasSnapshot(h.Snaps, m) },
+		SnapshotOver: func(index uint64) (uint64, error) { return g.snapshotOver(h.Snaps, index) }})
 	if err != nil {
-		return fmt.Errorf("starting group %s: %w", g.id, err)
+		return fmt.Errorf("starting group %s: %w", g.ID, err)
 	}
-	g.wire, g.changed, g.applied, g.stopped = wire, h.changed, h.applied, h.stopped
+	g.Wire, g.changed, g.applied, g.stopped = wire, h.Changed, h.Applied, h.Stopped
 	g.ended, g.end = context.WithCancel(context.Background())
-	r, err := newRaft(conf, h.fsm, snapshotLogs{quietLogs{logs, g}, h.snaps}, quietTerms{g.guard, g}, h.snaps, g.raftTransport(wire))
+	r, err := newRaft(conf, h.FSM, snapshotLogs{quietLogs{logs, g}, h.Snaps}, quietTerms{g.Guard, g}, h.Snaps, g.raftTransport(wire))
 	if err != nil {
 		g.end()
-		return errors.Join(fmt.Errorf("starting raft of group %s: %w", g.id, err), wire.Close())
+		return errors.Join(fmt.Errorf("starting raft of group %s: %w", g.ID, err), wire.Close())
 	}
-	g.raft = r
-	g.reads = newReadIndexer(g.ctx, g.confirm)
+	g.Raft = r
+	g.reads = newReadIndexer(g.Ctx, g.confirm)
 	g.life.Lock()
 	g.life.started, g.life.running = true, true
 	refused := g.life.refused
@@ -176,17 +175,17 @@ func (g *group) start(t *transport.Transport, h groupHooks, bootstrap *raft.Conf
 		g.stop(refused)
 		return nil
 	}
-	g.spawn(func() { g.watchOffice(h.takeOffice) })
-	g.spawn(g.watchLeader)
-	g.spawn(g.watchPulse)
-	g.spawn(func() { g.watchSnapshot(h.snaps, h.giveUp) })
+	g.Spawn(func() { g.watchOffice(h.TakeOffice) })
+	g.Spawn(g.watchLeader)
+	g.Spawn(g.watchPulse)
+	g.Spawn(func() { g.watchSnapshot(h.Snaps, h.GiveUp) })
 	return nil
 }
 
 // snapshotOver returns the end of the replica's own newest snapshot if that covers
 // an entry which the log does not hold (any more); else 0.
-func (g *group) snapshotOver(snaps raft.SnapshotStore, index uint64) (uint64, error) {
-	first, err := g.log.FirstIndex()
+func (g *Group) snapshotOver(snaps raft.SnapshotStore, index uint64) (uint64, error) {
+	first, err := g.Log.FirstIndex()
 	if err != nil || first != 0 && first <= index {
 		return 0, err
 	}
@@ -197,13 +196,13 @@ func (g *group) snapshotOver(snaps raft.SnapshotStore, index uint64) (uint64, er
 	return own, nil
 }
 
-// hasSnapshot says whether raft must not get a snapshot that a leader sends,
+// HasSnapshot says whether raft must not get a snapshot that a leader sends,
 // because this replica holds what it covers and more: in a snapshot of its own,
 // or in a log that has the last entry, with its term, and entries behind it (the
 // log matching property then says that it has all before). Such a request was
 // delayed on its way, or while its files were fetched.
-func (g *group) hasSnapshot(snaps raft.SnapshotStore, m transport.SnapshotMeta) (bool, error) {
-	if m.Term < g.guard.HighestTerm() {
+func (g *Group) HasSnapshot(snaps raft.SnapshotStore, m transport.SnapshotMeta) (bool, error) {
+	if m.Term < g.Guard.HighestTerm() {
 		return false, nil // raft refuses it and tells the sender of the newer term
 	}
 	own, err := g.restoredIndex(snaps)
@@ -213,23 +212,23 @@ func (g *group) hasSnapshot(snaps raft.SnapshotStore, m transport.SnapshotMeta) 
 	if m.LastIndex <= own {
 		return true, nil
 	}
-	last, err := g.log.LastIndex()
+	last, err := g.Log.LastIndex()
 	if err != nil || last <= m.LastIndex {
 		return false, err
 	}
 	var e raft.Log
-	if err := g.log.GetLog(m.LastIndex, &e); err != nil {
+	if err := g.Log.GetLog(m.LastIndex, &e); err != nil {
 		if errors.Is(err, raft.ErrLogNotFound) {
 			return false, nil
 		}
-		return false, fmt.Errorf("looking for the end of a snapshot of %s in the log: %w", g.id, err)
+		return false, fmt.Errorf("looking for the end of a snapshot of %s in the log: %w", g.ID, err)
 	}
 	return e.Term == m.LastTerm, nil
 }
 
-// spawn runs f, which must end with g.ctx; nothing is begun once the group is
+// Spawn runs f, which must end with g.ctx; nothing is begun once the group is
 // closing.
-func (g *group) spawn(f func()) {
+func (g *Group) Spawn(f func()) {
 	g.life.Lock()
 	if g.life.closing {
 		g.life.Unlock()
@@ -246,7 +245,7 @@ func (g *group) spawn(f func()) {
 // stop is called when the log or the term guard cannot go on (W2, R1): the
 // replica must not act on what it cannot keep. raft calls it from its main loop,
 // or while it is starting: it never waits here.
-func (g *group) stop(err error) {
+func (g *Group) stop(err error) {
 	g.life.Lock()
 	if g.life.refused == nil {
 		g.life.refused = err
@@ -256,10 +255,10 @@ func (g *group) stop(err error) {
 	if !running {
 		return // start looks at refused, or raft stops already
 	}
-	g.logger.Error("the replica stops: its log failed", "error", err)
-	g.spawn(func() {
+	g.Logger.Error("the replica stops: its log failed", "error", err)
+	g.Spawn(func() {
 		if err := g.shutdown(); err != nil {
-			g.logger.Warn("stopping raft", "error", err)
+			g.Logger.Warn("stopping raft", "error", err)
 		}
 		if g.stopped != nil {
 			g.stopped(err)
@@ -268,7 +267,7 @@ func (g *group) stop(err error) {
 }
 
 // shutdown ends raft, once, and waits until its goroutines have ended.
-func (g *group) shutdown() error {
+func (g *Group) shutdown() error {
 	g.life.Lock()
 	first := g.life.running
 	g.life.running = false
@@ -279,67 +278,67 @@ func (g *group) shutdown() error {
 	}
 	// raft closes its transport only after its goroutines have ended, and these
 	// may wait for a peer that is gone: close it first.
-	f := g.raft.Shutdown()
-	err := errors.Join(g.wire.Close(), f.Error())
+	f := g.Raft.Shutdown()
+	err := errors.Join(g.Wire.Close(), f.Error())
 	g.end()
 	return err
 }
 
 // watchOffice takes office whenever this replica becomes the leader.
-func (g *group) watchOffice(take func(context.Context, *raft.Raft, uint64) (uint64, error)) {
+func (g *Group) watchOffice(take func(context.Context, *raft.Raft, uint64) (uint64, error)) {
 	leads := false
 	retry := time.NewTimer(time.Hour)
 	defer retry.Stop()
 	for {
 		select {
-		case <-g.ctx.Done():
+		case <-g.Ctx.Done():
 			return
-		case leads = <-g.raft.LeaderCh():
+		case leads = <-g.Raft.LeaderCh():
 		case <-retry.C:
-			leads = leads && g.raft.State() == raft.Leader
+			leads = leads && g.Raft.State() == raft.Leader
 		}
 		if !leads {
-			g.office.Store(nil)
+			g.Office.Store(nil)
 			g.changed()
 			continue
 		}
-		term := g.raft.CurrentTerm()
-		if o := g.office.Load(); o != nil && o.term == term {
+		term := g.Raft.CurrentTerm()
+		if o := g.Office.Load(); o != nil && o.Term == term {
 			continue
 		}
-		g.office.Store(nil)
+		g.Office.Store(nil)
 		failpoint.Hit("cluster.office.before-term-start")
-		stamp, err := take(g.ctx, g.raft, term)
-		if err == nil && (g.raft.State() != raft.Leader || g.raft.CurrentTerm() != term) {
+		stamp, err := take(g.Ctx, g.Raft, term)
+		if err == nil && (g.Raft.State() != raft.Leader || g.Raft.CurrentTerm() != term) {
 			err = base.ErrNotLeader
 		}
 		if err != nil {
-			g.logger.Debug("taking office failed", "term", term, "error", err)
+			g.Logger.Debug("taking office failed", "term", term, "error", err)
 			retry.Reset(20 * time.Millisecond)
 			continue
 		}
 		failpoint.Hit("cluster.office.taken")
 		start := time.Now()
 		clock := newLeaderClock(func() time.Duration { return time.Since(start) }, stamp)
-		g.office.Store(&office{term: term, clock: clock, since: start})
-		g.logger.Info("leading", "term", term)
+		g.Office.Store(&Office{Term: term, Clock: clock, since: start})
+		g.Logger.Info("leading", "term", term)
 		g.changed()
 	}
 }
 
 // watchLeader tells changed about every change of the leader that raft
 // observes.
-func (g *group) watchLeader() {
+func (g *Group) watchLeader() {
 	ch := make(chan raft.Observation, 16) // non-blocking for raft: one lost is made up by the next check
 	o := raft.NewObserver(ch, false, func(o *raft.Observation) bool {
 		_, ok := o.Data.(raft.LeaderObservation)
 		return ok
 	})
-	g.raft.RegisterObserver(o)
-	defer g.raft.DeregisterObserver(o)
+	g.Raft.RegisterObserver(o)
+	defer g.Raft.DeregisterObserver(o)
 	for {
 		select {
-		case <-g.ctx.Done():
+		case <-g.Ctx.Done():
 			return
 		case <-ch:
 			g.changed()
@@ -347,27 +346,28 @@ func (g *group) watchLeader() {
 	}
 }
 
-// leading returns the office of this replica, or an error with the leader's
+// Leading returns the office of this replica, or an error with the leader's
 // name as far as it is known.
-func (g *group) leading() (*office, error) {
-	o := g.office.Load()
+func (g *Group) Leading() (*Office, error) {
+	o := g.Office.Load()
 	if g.silent != nil && g.silent.Load() {
 		// raft's main loop waits for the disk and does not know yet that others
 		// may lead; what it took now would wait with it.
-		id := g.id
+		id := g.ID
 		return nil, &base.Error{Cause: base.ErrNotReady, Group: &id, Ordinal: -1, RetryAfter: 50 * time.Millisecond,
 			Hint: "the node's disk hangs; another node takes over, retry there"}
 	}
-	if o != nil && g.raft.State() == raft.Leader && g.raft.CurrentTerm() == o.term {
+	if o != nil && g.Raft.State() == raft.Leader && g.Raft.CurrentTerm() == o.Term {
 		return o, nil
 	}
-	return nil, g.notLeader()
+	return nil, g.NotLeader()
 }
 
-func (g *group) notLeader() error {
-	id := g.id
-	e := &base.Error{Cause: base.ErrNotLeader, Group: &id, Ordinal: -1, LeaderHint: g.leaderNode()}
-	if g.raft.State() == raft.Leader {
+// NotLeader is the error for a request that only a ready leader can serve.
+func (g *Group) NotLeader() error {
+	id := g.ID
+	e := &base.Error{Cause: base.ErrNotLeader, Group: &id, Ordinal: -1, LeaderHint: g.LeaderNode()}
+	if g.Raft.State() == raft.Leader {
 		e.Cause = base.ErrNotReady
 		e.Hint = "the leader has not finished taking office; retry"
 		e.RetryAfter = 10 * time.Millisecond
@@ -378,16 +378,16 @@ func (g *group) notLeader() error {
 	return e
 }
 
-// leaderNode is the node that leads, as this replica knows; empty if unknown.
-func (g *group) leaderNode() base.NodeID {
-	addr, _ := g.raft.LeaderWithID()
+// LeaderNode is the node that leads, as this replica knows; empty if unknown.
+func (g *Group) LeaderNode() base.NodeID {
+	addr, _ := g.Raft.LeaderWithID()
 	return base.NodeID(addr)
 }
 
-// readIndex returns the index that a linearizable read which arrived now must
+// ReadIndex returns the index that a linearizable read which arrived now must
 // see applied. It fails unless this replica leads (CL2).
-func (g *group) readIndex(ctx context.Context) (uint64, error) {
-	if _, err := g.leading(); err != nil {
+func (g *Group) ReadIndex(ctx context.Context) (uint64, error) {
+	if _, err := g.Leading(); err != nil {
 		return 0, err
 	}
 	return g.reads.wait(ctx)
@@ -397,51 +397,51 @@ func (g *group) readIndex(ctx context.Context) (uint64, error) {
 // then the newest command at or below the commit index, then ask the voters of
 // the newest configuration for the highest term they ever stored or voted. A
 // quorum must answer with a term not above ours.
-func (g *group) confirm(ctx context.Context) readPoint {
-	g.metrics.readRounds.Inc()
-	o, err := g.leading()
+func (g *Group) confirm(ctx context.Context) readPoint {
+	g.opts.ReadRounds.Inc()
+	o, err := g.Leading()
 	if err != nil {
 		return readPoint{err: err}
 	}
-	index := g.log.NewestCommandAtOrBelow(g.raft.CommitIndex())
+	index := g.Log.NewestCommandAtOrBelow(g.Raft.CommitIndex())
 	if index == 0 {
 		// No command at or below is in the log any more: all of them were cut,
 		// which happens only after they were applied and flushed (W2).
 		index = g.applied()
 	}
-	voters, self, err := g.voters()
+	voters, self, err := g.Voters()
 	if err != nil {
 		return readPoint{err: err}
 	}
 	quorum := len(voters)/2 + 1
 	granted := 0
-	if self && g.guard.HighestTerm() <= o.term {
+	if self && g.Guard.HighestTerm() <= o.Term {
 		granted++
 	}
 	if granted < quorum {
-		granted += g.askVoters(ctx, voters, o.term, quorum-granted)
+		granted += g.askVoters(ctx, voters, o.Term, quorum-granted)
 	}
 	if granted < quorum {
-		id := g.id
+		id := g.ID
 		return readPoint{err: &base.Error{Cause: base.ErrNoQuorum, Group: &id, Ordinal: -1,
 			Hint: fmt.Sprintf("%d of %d voters confirmed the leader; retry, and check the nodes with keelctl cluster status", granted, len(voters))}}
 	}
 	return readPoint{index: index}
 }
 
-// voters returns the voters of the newest configuration, committed or not, and
+// Voters returns the voters of the newest configuration, committed or not, and
 // whether this replica is one of them.
-func (g *group) voters() ([]raft.Server, bool, error) {
-	f := g.raft.GetConfiguration()
+func (g *Group) Voters() ([]raft.Server, bool, error) {
+	f := g.Raft.GetConfiguration()
 	if err := f.Error(); err != nil {
-		return nil, false, fmt.Errorf("%w: reading the configuration: %v", base.ErrNotReady, err)
+		return nil, false, fmt.Errorf("%w: reading the configuration: %v", base.ErrNotReady, err.Error())
 	}
 	var voters []raft.Server
 	self := false
 	for _, s := range f.Configuration().Servers {
 		if s.Suffrage == raft.Voter {
 			voters = append(voters, s)
-			self = self || s.ID == raft.ServerID(g.replica)
+			self = self || s.ID == raft.ServerID(g.Replica)
 		}
 	}
 	return voters, self, nil
@@ -455,10 +455,10 @@ const hedgeAfter = 10 * time.Millisecond
 // confirmed last; the others too when one refuses, fails or takes long. It
 // returns how many confirmed, as soon as need have. Only the rounds of the read
 // indexer call it, one at a time.
-func (g *group) askVoters(ctx context.Context, voters []raft.Server, term uint64, need int) int {
+func (g *Group) askVoters(ctx context.Context, voters []raft.Server, term uint64, need int) int {
 	ctx, cancel := context.WithTimeout(ctx, 2*g.opts.ElectionTimeout)
 	defer cancel()
-	others := slices.DeleteFunc(slices.Clone(voters), func(s raft.Server) bool { return s.ID == raft.ServerID(g.replica) })
+	others := slices.DeleteFunc(slices.Clone(voters), func(s raft.Server) bool { return s.ID == raft.ServerID(g.Replica) })
 	slices.SortStableFunc(others, func(a, b raft.Server) int { return cmp.Compare(g.lateness[a.ID], g.lateness[b.ID]) })
 	type answer struct {
 		id      raft.ServerID
@@ -470,7 +470,7 @@ func (g *group) askVoters(ctx context.Context, voters []raft.Server, term uint64
 		for ; asked < min(count, len(others)); asked++ {
 			s := others[asked]
 			go func() {
-				a, err := g.poll.Poll(ctx, base.NodeID(s.Address), g.id)
+				a, err := g.Poll.Poll(ctx, base.NodeID(s.Address), g.ID)
 				answers <- answer{s.ID, err == nil && a.Known && a.Replica == base.ReplicaID(s.ID) && a.Term <= term}
 			}()
 		}
@@ -505,11 +505,11 @@ func (g *group) askVoters(ctx context.Context, voters []raft.Server, term uint64
 	return granted
 }
 
-// close stops raft and waits for the group's goroutines.
-func (g *group) close() error {
-	g.cancel()
+// Close stops raft and waits for the group's goroutines.
+func (g *Group) Close() error {
+	g.Cancel()
 	var err error
-	if g.raft != nil {
+	if g.Raft != nil {
 		err = g.shutdown()
 	}
 	g.life.Lock()

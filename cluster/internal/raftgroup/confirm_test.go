@@ -1,4 +1,4 @@
-package cluster
+package raftgroup
 
 import (
 	"context"
@@ -60,7 +60,7 @@ func TestConfirmationAsksWhoIsNeeded(t *testing.T) {
 		voters = append(voters, raft.Server{ID: raft.ServerID(id), Address: raft.ServerAddress(id), Suffrage: raft.Voter})
 		p.term[base.NodeID(id)] = own
 	}
-	g := &group{replica: "n0", poll: p, opts: &Options{ElectionTimeout: 250 * time.Millisecond}}
+	g := &Group{Replica: "n0", Poll: p, opts: &Options{ElectionTimeout: 250 * time.Millisecond}}
 	ask := func(need, granted, asked int) map[base.NodeID]bool {
 		t.Helper()
 		if got := g.askVoters(context.Background(), voters, own, need); got != granted {

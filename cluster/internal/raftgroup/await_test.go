@@ -1,4 +1,4 @@
-package cluster
+package raftgroup
 
 import (
 	"context"
@@ -31,23 +31,23 @@ func (f *hungFuture) Error() error {
 // A caller waits for a proposal no longer than its context; what became of the
 // proposal is then unknown (W8).
 func TestAwaitEndsWithItsContext(t *testing.T) {
-	g := &group{id: 7}
+	g := &Group{ID: 7}
 	g.ended, g.end = context.WithCancel(context.Background())
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Millisecond)
 	defer cancel()
-	err := classify(g.awaitIn(ctx, &hungFuture{}))
+	err := Classify(g.AwaitIn(ctx, &hungFuture{}))
 	if !errors.Is(err, base.ErrOutcomeUnknown) {
 		t.Fatalf("a hung proposal: %v", err)
 	}
 	for _, want := range []error{nil, raft.ErrNotLeader} {
 		f := &hungFuture{release: make(chan error, 1)}
 		f.release <- want
-		if err := g.awaitIn(context.Background(), f); !errors.Is(err, want) {
+		if err := g.AwaitIn(context.Background(), f); !errors.Is(err, want) {
 			t.Fatalf("%v, want %v", err, want)
 		}
 	}
 	g.end()
-	if err := g.await(&hungFuture{}); !errors.Is(err, raft.ErrRaftShutdown) {
+	if err := g.Await(&hungFuture{}); !errors.Is(err, raft.ErrRaftShutdown) {
 		t.Fatalf("after a shutdown: %v", err)
 	}
 }
@@ -59,7 +59,7 @@ func TestFuturesOfRaftCanBeEnded(t *testing.T) {
 	conf.LocalID, conf.LogOutput = "n1", io.Discard
 	store := raft.NewInmemStore()
 	_, trans := raft.NewInmemTransport("n1")
-	r, err := raft.NewRaft(conf, &systemFSM{}, store, store, raft.NewInmemSnapshotStore(), trans)
+	r, err := raft.NewRaft(conf, &raft.MockFSM{}, store, store, raft.NewInmemSnapshotStore(), trans)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,38 +87,5 @@ func TestFuturesOfRaftCanBeEnded(t *testing.T) {
 		if f.Error() == nil {
 			t.Errorf("%s: a node without a configuration did it", name)
 		}
-	}
-}
-
-// Whoever waits for another's declarations waits no longer than its context
-// either, and its write is then not applied.
-func TestDeclaringEndsWithItsContext(t *testing.T) {
-	r := &replica{declaring: make(chan struct{}, 1)}
-	r.declaring <- struct{}{} // another waits for raft
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Millisecond)
-	defer cancel()
-	err := r.declareAll(ctx, nil)
-	if !errors.Is(err, base.ErrNotReady) || base.OutcomeOf(err) != base.OutcomeNotApplied {
-		t.Fatalf("declaring behind a hung proposal: %v", err)
-	}
-}
-
-// Who notes the metadata while another waits for a hung disk with that goes on
-// when the node closes.
-func TestNotingEndsWithItsGroup(t *testing.T) {
-	s := &system{noting: make(chan struct{}, 1)}
-	var end context.CancelFunc
-	s.ctx, end = context.WithCancel(context.Background())
-	s.noting <- struct{}{} // somebody whose disk hangs
-	said := make(chan error, 1)
-	go func() { said <- s.note() }()
-	end()
-	select {
-	case err := <-said:
-		if !errors.Is(err, base.ErrClosed) {
-			t.Fatalf("noting while another does, at the end: %v", err)
-		}
-	case <-time.After(10 * time.Second):
-		t.Fatal("noting waits for ever for another that waits for the disk")
 	}
 }

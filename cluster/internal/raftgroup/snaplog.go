@@ -1,4 +1,4 @@
-package cluster
+package raftgroup
 
 import (
 	"errors"
@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/keelstate/keelstate/cluster/raftlog"
 	"github.com/keelstate/keelstate/internal/base"
 )
 
@@ -17,19 +18,19 @@ import (
 const logFloorKey = "LogFloor"
 
 // startedRaft returns nil while raft is starting.
-func (g *group) startedRaft() *raft.Raft {
+func (g *Group) startedRaft() *raft.Raft {
 	g.life.Lock()
 	defer g.life.Unlock()
 	if !g.life.started {
 		return nil
 	}
-	return g.raft
+	return g.Raft
 }
 
 // restoredIndex is how far the newest snapshot counts; 0 without one. raft stores
 // a received snapshot before it restores it, and keeps it if that fails. Its
 // applied index moves only on success.
-func (g *group) restoredIndex(snaps raft.SnapshotStore) (uint64, error) {
+func (g *Group) restoredIndex(snaps raft.SnapshotStore) (uint64, error) {
 	own, err := g.newestSnapshot(snaps)
 	if r := g.startedRaft(); r != nil {
 		return min(own.Index, r.AppliedIndex()), err
@@ -38,10 +39,10 @@ func (g *group) restoredIndex(snaps raft.SnapshotStore) (uint64, error) {
 }
 
 // newestSnapshot returns the zero value if there is none.
-func (g *group) newestSnapshot(snaps raft.SnapshotStore) (raft.SnapshotMeta, error) {
+func (g *Group) newestSnapshot(snaps raft.SnapshotStore) (raft.SnapshotMeta, error) {
 	own, err := snaps.List()
 	if err != nil {
-		return raft.SnapshotMeta{}, fmt.Errorf("listing the snapshots of %s: %w", g.id, err)
+		return raft.SnapshotMeta{}, fmt.Errorf("listing the snapshots of %s: %w", g.ID, err)
 	}
 	if len(own) == 0 {
 		return raft.SnapshotMeta{}, nil
@@ -49,21 +50,21 @@ func (g *group) newestSnapshot(snaps raft.SnapshotStore) (raft.SnapshotMeta, err
 	return *own[0], nil
 }
 
-func (g *group) logBounds() (first, last uint64, err error) {
-	if first, err = g.log.FirstIndex(); err == nil {
-		last, err = g.log.LastIndex()
+func (g *Group) logBounds() (first, last uint64, err error) {
+	if first, err = g.Log.FirstIndex(); err == nil {
+		last, err = g.Log.LastIndex()
 	}
 	return first, last, err
 }
 
 // coveringSnapshot returns the newest snapshot, or base.ErrDamaged if entries
 // were cut from the log that it does not cover.
-func (g *group) coveringSnapshot(snaps raft.SnapshotStore) (own raft.SnapshotMeta, err error) {
-	floor, err := g.log.GetUint64([]byte(logFloorKey))
+func (g *Group) coveringSnapshot(snaps raft.SnapshotStore) (own raft.SnapshotMeta, err error) {
+	floor, err := g.Log.GetUint64([]byte(logFloorKey))
 	if err != nil && err.Error() != base.ErrNotFound.Error() {
 		return own, err
 	}
-	first, err := g.log.FirstIndex()
+	first, err := g.Log.FirstIndex()
 	if err != nil {
 		return own, err
 	}
@@ -76,7 +77,7 @@ func (g *group) coveringSnapshot(snaps raft.SnapshotStore) (own raft.SnapshotMet
 
 // alignLog runs before raft starts. It drops a log that contradicts the newest
 // snapshot, which an interrupted installation leaves behind.
-func (g *group) alignLog(snaps raft.SnapshotStore) error {
+func (g *Group) alignLog(snaps raft.SnapshotStore) error {
 	own, err := g.coveringSnapshot(snaps)
 	if err != nil || own.Index == 0 {
 		return err
@@ -87,14 +88,14 @@ func (g *group) alignLog(snaps raft.SnapshotStore) error {
 	}
 	if last >= own.Index {
 		var e raft.Log
-		if err := g.log.GetLog(own.Index, &e); err != nil || e.Term == own.Term {
+		if err := g.Log.GetLog(own.Index, &e); err != nil || e.Term == own.Term {
 			return err
 		}
 	}
-	if err := g.log.SetUint64([]byte(logFloorKey), own.Index); err != nil || last == 0 {
+	if err := g.Log.SetUint64([]byte(logFloorKey), own.Index); err != nil || last == 0 {
 		return err
 	}
-	return g.log.DeleteRange(first, last)
+	return g.Log.DeleteRange(first, last)
 }
 
 // snapshotLogs is the log as raft sees it.
@@ -128,11 +129,22 @@ func (l snapshotLogs) DeleteRange(lo, hi uint64) error {
 	if err == nil && lo <= first && hi >= last {
 		// Snapshots that cannot be listed are repaired by watchSnapshot.
 		if floor, lerr := l.g.restoredIndex(l.snaps); lerr == nil && floor > 0 {
-			err = l.g.guard.SetUint64([]byte(logFloorKey), floor)
+			err = l.g.Guard.SetUint64([]byte(logFloorKey), floor)
 		}
 	}
 	if err != nil || last == 0 {
 		return err
 	}
 	return l.quietLogs.DeleteRange(lo, hi)
+}
+
+// Reloadable is the raft setting that keeps about keep bytes of log behind a
+// snapshot.
+func (g *Group) Reloadable(log *raftlog.GroupLog, keep uint64) raft.ReloadableConfig {
+	rc := g.Raft.ReloadableConfig()
+	last, err := log.LastIndex()
+	if cut := log.IndexForBytes(keep); err == nil && last >= cut {
+		rc.TrailingLogs = last - cut
+	}
+	return rc
 }

@@ -1,4 +1,4 @@
-package cluster
+package raftgroup
 
 import (
 	"testing"
@@ -92,7 +92,7 @@ func TestAgreedClockIsTheMedianOfAnAgreeingQuorum(t *testing.T) {
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
-			got, ok := agreedClock(c.readings, c.quorum)
+			got, ok := AgreedClock(c.readings, c.quorum)
 			if got != c.want || ok != c.ok {
 				t.Fatalf("got %d, %v; want %d, %v", got, ok, c.want, c.ok)
 			}

@@ -1,4 +1,4 @@
-package cluster
+package raftgroup
 
 import (
 	"context"
@@ -71,13 +71,13 @@ func (r *readIndexer) wait(ctx context.Context) (uint64, error) {
 	case p := <-ch:
 		return p.index, p.err
 	case <-ctx.Done():
-		return 0, notServed(ctx)
+		return 0, NotServed(ctx)
 	}
 }
 
-// notServed is the error of a read whose context ended: a read has no effect,
+// NotServed is the error of a read whose context ended: a read has no effect,
 // so it is never of unknown outcome, but it must be told from success.
-func notServed(ctx context.Context) error {
+func NotServed(ctx context.Context) error {
 	return &base.Error{Cause: base.ErrNoQuorum, Ordinal: -1, Hint: "the read was not confirmed in time: " + ctx.Err().Error()}
 }
 

@@ -1,10 +1,11 @@
-package cluster
+package raftgroup
 
 import (
 	"context"
 	"fmt"
 	"reflect"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -17,13 +18,13 @@ import (
 // raft's futures have a channel that ends a wait, ShutdownCh; for some kinds raft
 // sets it, for proposals and transfers of the office it does not, and we do.
 
-// await waits for a future of raft. What raft leaves unanswered at its shutdown
+// Await waits for a future of raft. What raft leaves unanswered at its shutdown
 // is of unknown outcome.
-func (g *group) await(f raft.Future) error { return g.awaitIn(context.Background(), f) }
+func (g *Group) Await(f raft.Future) error { return g.AwaitIn(context.Background(), f) }
 
-// awaitIn is await for a caller who may not wait longer than ctx. The outcome is
+// AwaitIn is await for a caller who may not wait longer than ctx. The outcome is
 // then unknown. A future is waited for once.
-func (g *group) awaitIn(ctx context.Context, f raft.Future) error {
+func (g *Group) AwaitIn(ctx context.Context, f raft.Future) error {
 	over := make(chan struct{})
 	if !endBy(f, over) {
 		return f.Error() // it was answered when it was made
@@ -34,7 +35,7 @@ func (g *group) awaitIn(ctx context.Context, f raft.Future) error {
 	defer context.AfterFunc(g.ended, end)()
 	err := f.Error()
 	if err != nil && ctx.Err() != nil && err == raft.ErrRaftShutdown { //nolint:errorlint // as raft returns it
-		return fmt.Errorf("waiting for %s: %w: %w", g.id, base.ErrOutcomeUnknown, ctx.Err())
+		return fmt.Errorf("waiting for %s: %w: %w", g.ID, base.ErrOutcomeUnknown, ctx.Err())
 	}
 	return err
 }
@@ -65,3 +66,6 @@ func endBy(f raft.Future, over chan struct{}) bool {
 	v.Elem().FieldByIndex(path).Set(reflect.ValueOf(over))
 	return true
 }
+
+// EnqueueTimeout bounds the wait for raft's own queue.
+const EnqueueTimeout = 2 * time.Second

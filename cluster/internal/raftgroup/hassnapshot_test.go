@@ -1,4 +1,4 @@
-package cluster
+package raftgroup
 
 import (
 	"testing"
@@ -37,12 +37,12 @@ func TestSnapshotThatIsHadIsNotGivenToRaft(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			g, snaps := heldBy(t, c.own, c.log.lo, c.log.hi)
 			if c.highest > 0 {
-				if err := g.guard.SetUint64([]byte("CurrentTerm"), c.highest); err != nil {
+				if err := g.Guard.SetUint64([]byte("CurrentTerm"), c.highest); err != nil {
 					t.Fatal(err)
 				}
 			}
 			c.meta.Term = max(c.leadTerm, 1)
-			if have, err := g.hasSnapshot(snaps, c.meta); err != nil || have != c.have {
+			if have, err := g.HasSnapshot(snaps, c.meta); err != nil || have != c.have {
 				t.Fatalf("%v, %v, want %v", have, err, c.have)
 			}
 		})
@@ -51,7 +51,7 @@ func TestSnapshotThatIsHadIsNotGivenToRaft(t *testing.T) {
 
 // heldBy is a replica with a snapshot up to own (0: none) and the entries lo to hi
 // (hi 0: none) in its log.
-func heldBy(t *testing.T, own, lo, hi uint64) (*group, *raft.InmemSnapshotStore) {
+func heldBy(t *testing.T, own, lo, hi uint64) (*Group, *raft.InmemSnapshotStore) {
 	t.Helper()
 	l, err := raftlog.Open(t.TempDir(), raftlog.Options{})
 	if err != nil {
@@ -62,15 +62,15 @@ func heldBy(t *testing.T, own, lo, hi uint64) (*group, *raft.InmemSnapshotStore)
 			t.Error(err)
 		}
 	})
-	g := &group{id: 7, log: l.Group(7)}
+	g := &Group{ID: 7, Log: l.Group(7)}
 	if err := l.CreateGroup(7, 1); err != nil {
 		t.Fatal(err)
 	}
-	if g.guard, err = raftlog.NewTermGuard(g.log, 7, func(err error) { t.Error(err) }); err != nil {
+	if g.Guard, err = raftlog.NewTermGuard(g.Log, 7, func(err error) { t.Error(err) }); err != nil {
 		t.Fatal(err)
 	}
 	for i := lo; i <= hi && hi > 0; i++ {
-		if err := g.log.StoreLog(&raft.Log{Index: i, Term: 1, Data: []byte("x")}); err != nil {
+		if err := g.Log.StoreLog(&raft.Log{Index: i, Term: 1, Data: []byte("x")}); err != nil {
 			t.Fatal(err)
 		}
 	}

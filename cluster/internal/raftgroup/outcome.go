@@ -1,4 +1,4 @@
-package cluster
+package raftgroup
 
 import (
 	"errors"
@@ -9,18 +9,18 @@ import (
 	"github.com/keelstate/keelstate/internal/base"
 )
 
-// classify maps an error of raft's Apply to the product's sentinels by rule W8:
+// Classify maps an error of raft's Apply to the product's sentinels by rule W8:
 // only the errors listed as "not applied" are; everything else, known or not,
 // leaves the outcome unknown (CL4).
-func classify(err error) error {
+func Classify(err error) error {
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
-		return fmt.Errorf("%w: %v", base.ErrNotLeader, err)
+		return fmt.Errorf("%w: %v", base.ErrNotLeader, err.Error())
 	case errors.Is(err, raft.ErrEnqueueTimeout):
-		return fmt.Errorf("%w: %v", base.ErrOverloaded, err)
+		return fmt.Errorf("%w: %v", base.ErrOverloaded, err.Error())
 	default:
-		return fmt.Errorf("%w: %v", base.ErrOutcomeUnknown, err)
+		return fmt.Errorf("%w: %v", base.ErrOutcomeUnknown, err.Error())
 	}
 }

@@ -1,4 +1,4 @@
-package cluster
+package raftgroup
 
 import (
 	"fmt"
@@ -21,7 +21,7 @@ import (
 // quietLogs keeps errors of reads from raft.
 type quietLogs struct {
 	*raftlog.StoppingStore
-	g *group
+	g *Group
 }
 
 // GetLog implements raft.LogStore. That the index is not there is an answer.
@@ -52,7 +52,7 @@ func calledBy(method string) bool {
 // quietTerms keeps errors of writes from raft.
 type quietTerms struct {
 	*raftlog.TermGuard
-	g *group
+	g *Group
 }
 
 // SetUint64 implements raft.StableStore.
@@ -66,7 +66,7 @@ func (t quietTerms) SetUint64(key []byte, v uint64) error {
 
 // leaveRaft ends the calling goroutine if it is one of a raft that has started;
 // while raft starts, the caller is ours and newRaft takes the panic.
-func (g *group) leaveRaft() {
+func (g *Group) leaveRaft() {
 	g.life.Lock()
 	started := g.life.started
 	g.life.Unlock()

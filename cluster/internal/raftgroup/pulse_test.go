@@ -1,4 +1,4 @@
-package cluster
+package raftgroup
 
 import (
 	"strings"
@@ -19,10 +19,18 @@ func TestPulseNamesWhatHangs(t *testing.T) {
 		{at(time.Second), at(time.Minute), "state machine"},
 	} {
 		var p pulse
-		p.loop.at.Store(c.loop)
+		p.Loop.at.Store(c.loop)
 		p.apply.at.Store(c.apply)
-		if got := p.hangs(now, liveLimit); (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
+		if got := p.hangs(now, LiveLimit); (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
 			t.Errorf("%q, want %q", got, c.want)
+		}
+	}
+}
+
+func TestPulsePace(t *testing.T) {
+	for check, want := range map[time.Duration]time.Duration{time.Second: 2 * time.Second, 5 * time.Second: 5 * time.Second, time.Hour: LiveLimit / 4} {
+		if got := pulsePace(check); got != want {
+			t.Errorf("pulses every %v with looks every %v, want %v", got, check, want)
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package cluster
+package raftgroup
 
 import (
 	"cmp"
@@ -59,56 +59,56 @@ func (t *transfers) end(term uint64, to raft.ServerID, err error) {
 }
 
 // transfer hands the office to a voter. All transfers go through it.
-func (g *group) transfer(ctx context.Context, s raft.Server) error {
-	if !g.transfers.begin(g.raft.CurrentTerm(), s.ID) {
-		id := g.id
+func (g *Group) transfer(ctx context.Context, s raft.Server) error {
+	if !g.transfers.begin(g.Raft.CurrentTerm(), s.ID) {
+		id := g.ID
 		return &base.Error{Cause: base.ErrNotReady, Group: &id, Ordinal: -1,
 			Hint: fmt.Sprintf("an earlier hand-over to node %s has not ended; hand over to another node, or stop this one", s.Address)}
 	}
 	failpoint.Hit("cluster.transfer.begin")
-	err := g.awaitIn(ctx, g.raft.LeadershipTransferToServer(s.ID, s.Address))
-	g.transfers.end(g.raft.CurrentTerm(), s.ID, err)
+	err := g.AwaitIn(ctx, g.Raft.LeadershipTransferToServer(s.ID, s.Address))
+	g.transfers.end(g.Raft.CurrentTerm(), s.ID, err)
 	if err != nil {
-		return fmt.Errorf("handing %s over to %s: %w: %v", g.id, s.Address, base.ErrNotReady, err)
+		return fmt.Errorf("handing %s over to %s: %w: %v", g.ID, s.Address, base.ErrNotReady, err.Error())
 	}
 	failpoint.Hit("cluster.transfer.end")
 	return nil
 }
 
-// transferTo hands the office to the replica on a node.
-func (g *group) transferTo(ctx context.Context, node base.NodeID) error {
-	voters, _, err := g.voters()
+// TransferTo hands the office to the replica on a node.
+func (g *Group) TransferTo(ctx context.Context, node base.NodeID) error {
+	voters, _, err := g.Voters()
 	if err != nil {
 		return err
 	}
 	for _, s := range voters {
 		if base.NodeID(s.Address) == node {
-			if s.ID == raft.ServerID(g.replica) {
+			if s.ID == raft.ServerID(g.Replica) {
 				return nil
 			}
 			return g.transfer(ctx, s)
 		}
 	}
-	return &base.Error{Cause: base.ErrInvalid, Field: "to", Ordinal: -1, Hint: fmt.Sprintf("node %s has no voting replica of %s", node, g.id)}
+	return &base.Error{Cause: base.ErrInvalid, Field: "to", Ordinal: -1, Hint: fmt.Sprintf("node %s has no voting replica of %s", node, g.ID)}
 }
 
-// transferAway hands the office to any other voter: to the one that has most of
+// TransferAway hands the office to any other voter: to the one that has most of
 // the log among those that answer, or else to the next.
-func (g *group) transferAway(ctx context.Context) error {
-	voters, _, err := g.voters()
+func (g *Group) TransferAway(ctx context.Context) error {
+	voters, _, err := g.Voters()
 	if err != nil {
 		return err
 	}
-	seen := g.pollMembers()
+	seen := g.PollMembers()
 	voters = slices.DeleteFunc(slices.Clone(voters), func(s raft.Server) bool {
 		_, answers := seen[s.ID]
-		return !answers || s.ID == raft.ServerID(g.replica)
+		return !answers || s.ID == raft.ServerID(g.Replica)
 	})
 	slices.SortFunc(voters, func(a, b raft.Server) int { return cmp.Compare(seen[b.ID].LastIndex, seen[a.ID].LastIndex) })
-	id := g.id
+	id := g.ID
 	err = &base.Error{Cause: base.ErrNotReady, Group: &id, Ordinal: -1, Hint: "no other voter answers"}
 	for _, s := range voters {
-		if err = g.transfer(ctx, s); err == nil || ctx.Err() != nil || g.raft.State() != raft.Leader {
+		if err = g.transfer(ctx, s); err == nil || ctx.Err() != nil || g.Raft.State() != raft.Leader {
 			return err
 		}
 	}

@@ -1,19 +1,20 @@
-package cluster
+package raftgroup
 
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
-// leaderClock gives the stamps of one shard's leader (rule W5). It starts at
+// LeaderClock gives the stamps of one shard's leader (rule W5). It starts at
 // the last stamp in the log, advances by the leader's monotonic time, and is
 // steered towards the median of a quorum's wall clocks when these agree:
 // behind the target it jumps once, at the start of office, and otherwise runs
 // at double speed; ahead of it, it runs at half speed. It never stands and
 // never goes back. Without agreement it just runs on: TTL may be late, never
 // early.
-type leaderClock struct {
+type LeaderClock struct {
 	// now is the monotonic clock; it never goes back.
 	now func() time.Duration
 
@@ -27,15 +28,15 @@ type leaderClock struct {
 }
 
 // newLeaderClock starts at lastMs, the newest stamp applied by the shard.
-func newLeaderClock(now func() time.Duration, lastMs uint64) *leaderClock {
-	c := &leaderClock{now: now}
+func newLeaderClock(now func() time.Duration, lastMs uint64) *LeaderClock {
+	c := &LeaderClock{now: now}
 	c.mu.at = now()
 	c.mu.stamp = time.Duration(lastMs) * time.Millisecond
 	return c
 }
 
 // NowMs is the stamp for an entry proposed now.
-func (c *leaderClock) NowMs() uint64 {
+func (c *LeaderClock) NowMs() uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.advanceLocked()
@@ -43,7 +44,7 @@ func (c *leaderClock) NowMs() uint64 {
 }
 
 // Observe raises the stamp to at least ms: a stamp that the log already holds.
-func (c *leaderClock) Observe(ms uint64) {
+func (c *LeaderClock) Observe(ms uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.advanceLocked()
@@ -51,7 +52,7 @@ func (c *leaderClock) Observe(ms uint64) {
 }
 
 // Steer sets the target that the stamps move to.
-func (c *leaderClock) Steer(targetMs uint64) {
+func (c *LeaderClock) Steer(targetMs uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.advanceLocked()
@@ -66,7 +67,7 @@ func (c *leaderClock) Steer(targetMs uint64) {
 
 // advanceLocked moves the stamp by the time that has passed, faster or slower
 // while there is something to slew.
-func (c *leaderClock) advanceLocked() {
+func (c *LeaderClock) advanceLocked() {
 	now := c.now()
 	passed := now - c.mu.at
 	if passed <= 0 {
@@ -88,10 +89,10 @@ func (c *leaderClock) advanceLocked() {
 // their median steers the shard's clock.
 const clockAgreement = time.Second
 
-// agreedClock returns the median of a largest set of at least quorum clocks
+// AgreedClock returns the median of a largest set of at least quorum clocks
 // that lie within clockAgreement of each other, and false if there is none.
 // The readings are wall clocks in ms of one poll.
-func agreedClock(readings []int64, quorum int) (uint64, bool) {
+func AgreedClock(readings []int64, quorum int) (uint64, bool) {
 	r := slices.Clone(readings)
 	slices.Sort(r)
 	lo, n := 0, 0
@@ -112,4 +113,27 @@ func agreedClock(readings []int64, quorum int) (uint64, bool) {
 		return 0, false
 	}
 	return uint64(m), true
+}
+
+// clockPoll is the first poll of a quorum's clocks in a leader's term.
+type clockPoll struct {
+	Once sync.Once
+	Done atomic.Bool
+}
+
+// LeadMs returns the latest time that it may really be, or 0 if the clock is not
+// behind that. A value with this timestamp does not expire early while the clock
+// catches up. The node's own wall clock counts only if no quorum contradicts it.
+func (c *LeaderClock) LeadMs(wall time.Time) uint64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.advanceLocked()
+	now, latest := c.mu.stamp.Milliseconds(), (c.mu.stamp + max(c.mu.slew, 0)).Milliseconds()
+	if own := wall.UnixMilli(); !c.mu.steered || own-latest <= 2*clockAgreement.Milliseconds() {
+		latest = max(latest, own)
+	}
+	if latest == now {
+		return 0
+	}
+	return uint64(latest)
 }

@@ -1,0 +1,99 @@
+package cluster
+
+import (
+	"encoding/json"
+
+	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
+	"github.com/keelstate/keelstate/cluster/transport"
+	"github.com/keelstate/keelstate/internal/base"
+)
+
+// answerPoll answers the term polls of other nodes from memory.
+func (n *Node) answerPoll(groups []base.GroupID) []transport.TermAnswer {
+	clock := n.opts.WallClock().UnixNano()
+	out := make([]transport.TermAnswer, len(groups))
+	for i, id := range groups {
+		out[i].WallClock = clock
+		g := n.groupForPoll(id)
+		if g == nil {
+			continue
+		}
+		last, err := g.Log.LastIndex()
+		if err != nil {
+			continue
+		}
+		// A replica that holds only a snapshot has an empty log.
+		last = max(last, g.Raft.LastIndex())
+		out[i].Known, out[i].Replica, out[i].Term, out[i].LastIndex = true, g.Replica, g.Guard.HighestTerm(), last
+	}
+	return out
+}
+
+// groupForPoll is the running, undamaged group of an id, or nil.
+func (n *Node) groupForPoll(id base.GroupID) *raftgroup.Group {
+	if id == base.SystemGroup {
+		if s := n.system.Load(); s != nil {
+			return &s.Group
+		}
+		return nil
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if r := n.mu.replicas[id]; r != nil && r.Raft != nil && r.damage.Load() == nil {
+		return &r.Group
+	}
+	return nil
+}
+
+// The node-level calls between nodes. The numbers are part of the protocol
+// between nodes (docs/formats/node-calls.md); method 1 is the only one that an
+// unfounded node serves.
+const (
+	methodAdmission     = transport.MethodAdmission
+	methodSystemPropose = uint8(2)
+	methodSystemIndex   = uint8(3)
+	methodStatus        = uint8(4)
+	methodHash          = uint8(5)
+	methodTransfer      = uint8(6)
+	methodSnapshot      = uint8(7)
+	methodCompact       = uint8(8)
+	methodLeaders       = uint8(9)
+	methodRejoin        = uint8(10)
+	methodHello         = uint8(12)
+	methodScrub         = uint8(13)
+	methodProgress      = uint8(14)
+	methodIntroduce     = transport.MethodIntroduce
+	methodLockVersion   = uint8(16)
+	methodNonKeyed      = uint8(17)
+	methodExpiry        = uint8(18)
+)
+
+func (n *Node) openTransport() error {
+	id := n.mu.identity
+	t, err := transport.New(transport.Options{
+		Network: n.opts.Network, ListenAddr: n.opts.RaftAddr,
+		Identity: transport.Identity{Cluster: id.Cluster, Node: id.Node, Disk: id.Disk, Engine: id.Engine},
+		Resolver: n.resolve, CheckPeer: n.checkPeer, Logger: n.logger, Registerer: n.opts.Registerer,
+		PingInterval: pingInterval(n.opts.ElectionTimeout), OtherAddrs: n.otherAddrs, Introducer: n.witness,
+	})
+	if err != nil {
+		return err
+	}
+	n.transport = t
+	n.poller = transport.NewPoller(t, transport.PollerOptions{})
+	t.HandlePoll(n.answerPoll)
+	t.ServeFiles(n.serveFile)
+	t.Handle(methodAdmission, n.serveAdmission)
+	t.Handle(methodIntroduce, n.witness.serve)
+	t.Handle(methodLockVersion, n.serveLockVersion)
+	n.serveAdmin()
+	return nil
+}
+
+// jsonReply encodes a reply of a node-level call.
+func jsonReply(v any, err error) ([]byte, error) {
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(v)
+}
