@@ -20,6 +20,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/system"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/raftfsm"
 )
@@ -114,7 +115,7 @@ func (n *Node) onLeader(ctx context.Context, g base.GroupID, f func(base.NodeID)
 	if _, err := n.shardRecord(g); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, systemProposeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, system.ProposeTimeout)
 	defer cancel()
 	hint := n.leaderHint(g)
 	for {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/keelstate/keelstate/broadcast"
 	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/system"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/failpoint"
 )
@@ -86,7 +87,7 @@ func (n *Node) admit(a admission, from base.NodeID) error {
 
 // admitAll admits every node that is not a member yet, and says in words what
 // is still missing.
-func (n *Node) admitAll(ctx context.Context, s *system, v *meta.View, spec meta.FoundingSpec) string {
+func (n *Node) admitAll(ctx context.Context, s *system.System, v *meta.View, spec meta.FoundingSpec) string {
 	peers := map[base.NodeID]string{}
 	for _, m := range spec.Nodes {
 		peers[m.ID] = m.RaftAddr
@@ -105,7 +106,7 @@ func (n *Node) admitAll(ctx context.Context, s *system, v *meta.View, spec meta.
 	return problem
 }
 
-func (n *Node) admitOne(ctx context.Context, s *system, m meta.FoundingNode, peers map[base.NodeID]string) error {
+func (n *Node) admitOne(ctx context.Context, s *system.System, m meta.FoundingNode, peers map[base.NodeID]string) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	id := n.Identity()
@@ -127,7 +128,7 @@ func (n *Node) admitOne(ctx context.Context, s *system, m meta.FoundingNode, pee
 		return &base.Error{Cause: base.ErrIdentity, Field: "engine", Ordinal: -1,
 			Hint: fmt.Sprintf("node %s runs engine %s, this one %s; they must be the same", m.ID, a.Engine, id.Engine)}
 	}
-	_, err := s.update(ctx, func(v *meta.View) (broadcast.Txn, error) {
+	_, err := s.Update(ctx, func(v *meta.View) (broadcast.Txn, error) {
 		return meta.AdmitNodeTxn(v, meta.Node{ID: m.ID, DiskID: a.Disk, RaftAddr: m.RaftAddr, GRPCAddr: a.GRPCAddr, HTTPAddr: a.HTTPAddr, Zone: a.Zone})
 	})
 	return err

@@ -8,6 +8,7 @@ import (
 
 	"github.com/keelstate/keelstate/broadcast"
 	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/system"
 	"github.com/keelstate/keelstate/engine/state"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/failpoint"
@@ -26,7 +27,7 @@ func (n *Node) metaView() (*meta.View, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s.view()
+	return s.View()
 }
 
 // waitMeta waits, at most metadataWait, until the copy is at least rev.
@@ -37,15 +38,15 @@ func (n *Node) waitMeta(ctx context.Context, rev base.Revision) (*meta.View, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, metadataWait)
 	defer cancel()
-	if err := s.store.WaitForRevision(ctx, rev); err != nil {
+	if err := s.Store.WaitForRevision(ctx, rev); err != nil {
 		return nil, &base.Error{Cause: base.ErrNotReady, Ordinal: -1, RetryAfter: 100 * time.Millisecond,
 			Hint: fmt.Sprintf("the node's metadata is older than revision %d; retry", rev)}
 	}
-	return s.view()
+	return s.View()
 }
 
 // founded returns the system group of a node that belongs to a cluster.
-func (n *Node) founded() (*system, error) {
+func (n *Node) founded() (*system.System, error) {
 	s := n.system.Load()
 	if s == nil {
 		return nil, &base.Error{Cause: base.ErrNotFounded, Ordinal: -1, Hint: "found the cluster with: keelctl cluster init --nodes id=raft-address,..."}
@@ -112,7 +113,7 @@ func (n *Node) Topology(ctx context.Context, min base.Revision) (*Topology, erro
 	if err != nil {
 		return nil, err
 	}
-	if err := s.store.WaitForRevision(ctx, min); err != nil {
+	if err := s.Store.WaitForRevision(ctx, min); err != nil {
 		return nil, fmt.Errorf("waiting for metadata revision %d: %w: %w", min, base.ErrNotReady, err)
 	}
 	return n.topology()
@@ -220,7 +221,7 @@ func (n *Node) Declare(ctx context.Context, d state.Declaration) (got state.Decl
 		want.Function = f.String()
 	}
 	var decl *meta.Declaration
-	rev, err = s.update(ctx, func(v *meta.View) (txn broadcast.Txn, err error) {
+	rev, err = s.Update(ctx, func(v *meta.View) (txn broadcast.Txn, err error) {
 		txn, decl, created, err = meta.DeclareTxn(v, want, nil)
 		return txn, err
 	})
@@ -255,7 +256,7 @@ func (n *Node) Drop(ctx context.Context, keyspace, name string) (base.Revision, 
 		return 0, err
 	}
 	var id uint32
-	return s.update(ctx, func(v *meta.View) (broadcast.Txn, error) {
+	return s.Update(ctx, func(v *meta.View) (broadcast.Txn, error) {
 		d := v.State(keyspace, name)
 		if id != 0 && (d == nil || d.ID != id) {
 			return broadcast.Txn{}, nil // an attempt of unknown outcome has dropped it
@@ -274,7 +275,7 @@ func (n *Node) States(ctx context.Context, keyspace string) ([]state.Declaration
 	if err != nil {
 		return nil, 0, err
 	}
-	v, err := s.sync(ctx)
+	v, err := s.Sync(ctx)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -302,9 +303,9 @@ func (n *Node) OpenSession(ctx context.Context, lease time.Duration) (base.Sessi
 		lease = DefaultSessionLease
 	}
 	var id base.SessionID
-	rev, err := s.update(ctx, func(v *meta.View) (broadcast.Txn, error) {
+	rev, err := s.Update(ctx, func(v *meta.View) (broadcast.Txn, error) {
 		id = v.NextSessionID()
-		return meta.OpenSessionTxn(v, s.leaseFromMs(v), id, uint64(lease.Milliseconds()))
+		return meta.OpenSessionTxn(v, s.LeaseFromMs(v), id, uint64(lease.Milliseconds()))
 	})
 	failpoint.Hit("cluster.session.opened")
 	return id, rev, lease, err
@@ -318,14 +319,14 @@ func (n *Node) KeepAliveSession(ctx context.Context, id base.SessionID) (time.Du
 		return 0, err
 	}
 	var lease time.Duration
-	_, err = s.update(ctx, func(v *meta.View) (broadcast.Txn, error) {
+	_, err = s.Update(ctx, func(v *meta.View) (broadcast.Txn, error) {
 		rec := v.Session(id)
 		if rec == nil {
 			return broadcast.Txn{}, &base.Error{Cause: base.ErrSessionEnded, Field: "session", Ordinal: -1,
 				Hint: fmt.Sprintf("session %d has ended; open a new one", uint64(id))}
 		}
 		lease = time.Duration(rec.LeaseMs) * time.Millisecond
-		txn, _, err := meta.KeepAliveTxn(v, s.leaseFromMs(v), []base.SessionID{id})
+		txn, _, err := meta.KeepAliveTxn(v, s.LeaseFromMs(v), []base.SessionID{id})
 		return txn, err
 	})
 	return lease, err
@@ -337,7 +338,7 @@ func (n *Node) CloseSession(ctx context.Context, id base.SessionID) error {
 	if err != nil {
 		return err
 	}
-	_, err = s.update(ctx, func(v *meta.View) (broadcast.Txn, error) { return meta.CloseSessionTxn(v, id) })
+	_, err = s.Update(ctx, func(v *meta.View) (broadcast.Txn, error) { return meta.CloseSessionTxn(v, id) })
 	return err
 }
 
@@ -347,7 +348,7 @@ func (n *Node) Operations(ctx context.Context) ([]OperationInfo, error) {
 	if err != nil {
 		return nil, err
 	}
-	v, err := s.sync(ctx)
+	v, err := s.Sync(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/keelstate/keelstate/broadcast"
 	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/system"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/failpoint"
 	"github.com/keelstate/keelstate/raftfsm"
@@ -63,7 +64,7 @@ func (n *Node) knowCheckpoint(ctx context.Context, number uint64) (*meta.View, e
 	}
 	asking, cancel := context.WithTimeout(ctx, metadataWait)
 	defer cancel()
-	newest, err := n.system.Load().sync(asking)
+	newest, err := n.system.Load().Sync(asking)
 	if err == nil {
 		if newest.PassedBarrier() < number {
 			return nil, nil
@@ -160,7 +161,7 @@ func (r *replica) attendCheckpoint(c *meta.Checkpoint, s *meta.CheckpointShard) 
 	}
 	r.Spawn(func() {
 		defer func() { <-r.passing }()
-		ctx, cancel := context.WithTimeout(r.Ctx, systemProposeTimeout)
+		ctx, cancel := context.WithTimeout(r.Ctx, system.ProposeTimeout)
 		defer cancel()
 		v, err := r.node.metaView()
 		if err == nil {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster/checkpoint"
+	"github.com/keelstate/keelstate/cluster/internal/system"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/failpoint"
 	"github.com/keelstate/keelstate/snapshot"
@@ -140,7 +141,7 @@ func (l *checkpointLead) step() {
 		if l.coordinator == nil || l.term != o.Term {
 			l.coordinator, l.term = checkpoint.New(), o.Term
 		}
-		v, err := s.view()
+		v, err := s.View()
 		if err != nil {
 			return
 		}
@@ -168,9 +169,9 @@ func (l *checkpointLead) step() {
 
 // propose brings a transaction of the coordinator into the metadata. One whose
 // conditions fail is made again by the next step.
-func (l *checkpointLead) propose(s *system, a checkpoint.Action) bool {
+func (l *checkpointLead) propose(s *system.System, a checkpoint.Action) bool {
 	failpoint.Hit("cluster.checkpoint.before-propose")
-	_, err := s.propose(l.node.ctx, a.Txn)
+	_, err := s.Propose(l.node.ctx, a.Txn)
 	switch {
 	case err == nil:
 		l.node.logger.Info("checkpoints", "step", a.Why)
@@ -228,7 +229,7 @@ func (n *Node) storeMetadata(ctx context.Context, v *meta.View, number uint64) (
 	}
 	m, err := checkpoint.Metadata(v, number)
 	if err == nil {
-		m.Broadcast, m.Operator, err = n.system.Load().nonKeyed.Sections(v, number)
+		m.Broadcast, m.Operator, err = n.system.Load().NonKeyed.Sections(v, number)
 	}
 	if err != nil {
 		return sum, 0, err

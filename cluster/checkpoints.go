@@ -8,6 +8,7 @@ import (
 
 	"github.com/keelstate/keelstate/broadcast"
 	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/system"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/snapshot"
 )
@@ -39,7 +40,7 @@ type CheckpointList struct {
 type CheckpointVerification = snapshot.Verification
 
 // objects returns the object store, or why there is none.
-func (n *Node) objects() (*system, error) {
+func (n *Node) objects() (*system.System, error) {
 	s, err := n.founded()
 	if err == nil && n.opts.Objects == nil {
 		err = errNoObjectStore()
@@ -131,10 +132,10 @@ func (c *CheckpointInfo) revision() base.Revision {
 
 // startCheckpoint announces a checkpoint; one that runs is waited for, because it
 // may lack what was acknowledged since.
-func (n *Node) startCheckpoint(ctx context.Context, s *system, savepoint bool) (number uint64, err error) {
+func (n *Node) startCheckpoint(ctx context.Context, s *system.System, savepoint bool) (number uint64, err error) {
 	for {
 		changed, running := n.changes.wait(), false
-		_, err := s.update(ctx, func(v *meta.View) (broadcast.Txn, error) {
+		_, err := s.Update(ctx, func(v *meta.View) (broadcast.Txn, error) {
 			running = v.RunningCheckpoint() != nil
 			if v.Cluster() == nil || len(v.Shards()) == 0 {
 				return broadcast.Txn{}, base.ErrNotReady
@@ -176,7 +177,7 @@ func (n *Node) Checkpoints(ctx context.Context) (*CheckpointList, error) {
 	if err != nil {
 		return nil, err
 	}
-	v, err := s.sync(ctx)
+	v, err := s.Sync(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -200,7 +201,7 @@ func (n *Node) Checkpoint(ctx context.Context, number uint64) (*CheckpointInfo, 
 	if err != nil {
 		return nil, err
 	}
-	v, err := s.sync(ctx)
+	v, err := s.Sync(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -225,7 +226,7 @@ func (n *Node) VerifyCheckpoint(ctx context.Context, number uint64, quick bool, 
 	if err != nil {
 		return nil, err
 	}
-	v, err := s.sync(ctx)
+	v, err := s.Sync(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -262,7 +263,7 @@ func (n *Node) deleteCheckpoint(ctx context.Context, number uint64, txn func(v *
 	if err != nil {
 		return err
 	}
-	_, err = s.update(ctx, func(v *meta.View) (broadcast.Txn, error) { return txn(v, n.wallMs(), number) })
+	_, err = s.Update(ctx, func(v *meta.View) (broadcast.Txn, error) { return txn(v, n.wallMs(), number) })
 	if err != nil {
 		return fmt.Errorf("deleting checkpoint %d: %w", number, err)
 	}

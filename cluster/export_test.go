@@ -151,7 +151,7 @@ func (n *Node) SystemVoters() int {
 func (n *Node) SystemState() (revision base.Revision, last uint64) {
 	s := n.system.Load()
 	last, _ = s.Log.LastIndex()
-	return s.store.Snapshot().Revision(), last
+	return s.Store.Snapshot().Revision(), last
 }
 
 // CutShardLog takes a snapshot of this node's replica of a shard and keeps nothing of
@@ -178,25 +178,22 @@ func (n *Node) CompactSystem() error {
 // NotedRevision is the revision of the metadata that a restart of this node would
 // begin with at least.
 func (n *Node) NotedRevision() base.Revision {
-	s := n.system.Load()
-	s.noting <- struct{}{}
-	defer func() { <-s.noting }()
-	return s.noted
+	return n.system.Load().Noted()
 }
 
 // WaitMetadata waits until this node's copy of the metadata is at least rev.
 func (n *Node) WaitMetadata(ctx context.Context, rev base.Revision) error {
-	return n.system.Load().store.WaitForRevision(ctx, rev)
+	return n.system.Load().Store.WaitForRevision(ctx, rev)
 }
 
 // MetadataSum is a checksum of all keys and values of the metadata, as of now.
 func (n *Node) MetadataSum(ctx context.Context) (string, error) {
 	s := n.system.Load()
-	if _, err := s.sync(ctx); err != nil {
+	if _, err := s.Sync(ctx); err != nil {
 		return "", err
 	}
 	h := sha256.New()
-	s.store.Snapshot().Scan("", "", func(key string, e *broadcast.Entry) bool {
+	s.Store.Snapshot().Scan("", "", func(key string, e *broadcast.Entry) bool {
 		fmt.Fprintf(h, "%q=%q;", key, e.Value)
 		return true
 	})

@@ -10,6 +10,7 @@ import (
 
 	"github.com/keelstate/keelstate/broadcast"
 	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/system"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/failpoint"
 )
@@ -210,7 +211,7 @@ func (n *Node) continueFounding(ctx context.Context, want meta.FoundingSpec) (*F
 	reply := &FoundReply{Cluster: n.Identity().Cluster, Operation: fmt.Sprint(op.ID), Phase: op.Phase, Resumed: resumed}
 	start := time.Now()
 	for {
-		v, err := s.view()
+		v, err := s.View()
 		if err != nil {
 			return nil, err
 		}
@@ -225,7 +226,7 @@ func (n *Node) continueFounding(ctx context.Context, want meta.FoundingSpec) (*F
 		if want.Restore != nil {
 			wait, cancel = context.WithTimeout(ctx, progressPause)
 		}
-		err = s.store.WaitForRevision(wait, rev+1)
+		err = s.Store.WaitForRevision(wait, rev+1)
 		look := wait.Err() != nil && ctx.Err() == nil
 		cancel()
 		if err != nil && (!look || n.stuckSince(ctx, v, v.Operation(op.ID), start)) {
@@ -236,14 +237,14 @@ func (n *Node) continueFounding(ctx context.Context, want meta.FoundingSpec) (*F
 
 // recordFounding makes the founding an operation of the system group, unless it
 // is one (resumed).
-func (n *Node) recordFounding(ctx context.Context, s *system, want meta.FoundingSpec) (op *meta.Operation, resumed bool, rev base.Revision, err error) {
+func (n *Node) recordFounding(ctx context.Context, s *system.System, want meta.FoundingSpec) (op *meta.Operation, resumed bool, rev base.Revision, err error) {
 	record := func(spec meta.FoundingSpec) (before bool, err error) {
-		rev, err = s.update(ctx, func(v *meta.View) (txn broadcast.Txn, err error) {
+		rev, err = s.Update(ctx, func(v *meta.View) (txn broadcast.Txn, err error) {
 			if before = v.Cluster() != nil; !before && spec.Restore != nil && spec.Restore.Asks() {
 				return txn, base.ErrNotReady // only the founder knows which checkpoint it is
 			}
 			txn, op, err = meta.FoundTxn(v, meta.Founding{Spec: spec, Self: n.opts.NodeID, Cluster: n.Identity().Cluster,
-				FormatVersion: meta.VersionInitial, NowMs: s.node.wallMs()})
+				FormatVersion: meta.VersionInitial, NowMs: n.wallMs()})
 			return txn, err
 		})
 		return before, err
@@ -273,7 +274,7 @@ func (n *Node) resumeFounding() {
 	if _, err := s.Leading(); err != nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(n.ctx, systemProposeTimeout)
+	ctx, cancel := context.WithTimeout(n.ctx, system.ProposeTimeout)
 	defer cancel()
 	if _, _, _, err := n.recordFounding(ctx, s, n.foundingSpec(*spec)); err != nil && n.ctx.Err() == nil {
 		n.logger.Warn("recording the founding", "error", err)
@@ -282,7 +283,7 @@ func (n *Node) resumeFounding() {
 
 // waitFounded waits for the system group of a node that belongs to a cluster
 // already but is still starting its replica.
-func (n *Node) waitFounded(ctx context.Context) (*system, error) {
+func (n *Node) waitFounded(ctx context.Context) (*system.System, error) {
 	for {
 		changed := n.changes.wait()
 		if s := n.system.Load(); s != nil {

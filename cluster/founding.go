@@ -6,15 +6,13 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
-
-	"github.com/hashicorp/raft"
 
 	"github.com/keelstate/keelstate/broadcast"
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
+	"github.com/keelstate/keelstate/cluster/internal/system"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/failpoint"
 	"github.com/keelstate/keelstate/keygroup"
@@ -23,8 +21,8 @@ import (
 
 // leadSystem is what the system group's leader looks after: the founding, the
 // system group's own members, sessions, and replicas to rebuild.
-func (n *Node) leadSystem(s *system, v *meta.View) {
-	ctx, cancel := context.WithTimeout(n.ctx, systemProposeTimeout)
+func (n *Node) leadSystem(s *system.System, v *meta.View) {
+	ctx, cancel := context.WithTimeout(n.ctx, system.ProposeTimeout)
 	defer cancel()
 	warn := func(doing string, err error) {
 		if err != nil && n.ctx.Err() == nil {
@@ -38,7 +36,7 @@ func (n *Node) leadSystem(s *system, v *meta.View) {
 		}
 		warn("founding the cluster", err)
 	}
-	warn("changing the system group's members", s.ReconcileMembers(s.wantedMembers(v), nil))
+	warn("changing the system group's members", s.ReconcileMembers(s.WantedMembers(v), nil))
 	warn("ending sessions", n.expireSessions(ctx, s))
 	warn("purging dropped states", n.purgeDropped(ctx, s, v))
 	warn("deleting the claimed checkpoint", n.deleteClaimed(v))
@@ -46,22 +44,22 @@ func (n *Node) leadSystem(s *system, v *meta.View) {
 
 // expireSessions advances the system clock while sessions live, and ends those
 // whose lease is past by it.
-func (n *Node) expireSessions(ctx context.Context, s *system) error {
-	v, err := s.view()
+func (n *Node) expireSessions(ctx context.Context, s *system.System) error {
+	v, err := s.View()
 	if err != nil || v.SessionCount() == 0 {
 		return err
 	}
-	stamp, err := s.stampMs()
+	stamp, err := s.StampMs()
 	if err != nil {
 		return err
 	}
 	if err := s.AwaitIn(ctx, s.Raft.Apply(broadcast.EncodeTick(stamp), raftgroup.EnqueueTimeout)); err != nil {
 		return raftgroup.Classify(err)
 	}
-	if g := s.graceUntil.Load(); g != nil && time.Now().Before(*g) {
+	if g := s.GraceUntil.Load(); g != nil && time.Now().Before(*g) {
 		return nil
 	}
-	_, err = s.update(ctx, func(v *meta.View) (broadcast.Txn, error) {
+	_, err = s.Update(ctx, func(v *meta.View) (broadcast.Txn, error) {
 		txn, _, err := meta.ExpireSessionsTxn(v)
 		return txn, err
 	})
@@ -69,7 +67,7 @@ func (n *Node) expireSessions(ctx context.Context, s *system) error {
 }
 
 // driveFounding brings the founding one step further.
-func (n *Node) driveFounding(ctx context.Context, s *system, v *meta.View, op *meta.Operation, spec meta.FoundingSpec) error {
+func (n *Node) driveFounding(ctx context.Context, s *system.System, v *meta.View, op *meta.Operation, spec meta.FoundingSpec) error {
 	switch op.Phase {
 	case meta.PhaseFoundAdmit:
 		problem := n.admitAll(ctx, s, v, spec)
@@ -95,7 +93,7 @@ func (n *Node) driveFounding(ctx context.Context, s *system, v *meta.View, op *m
 		if serve < len(v.Shards()) { // the others are being restored or elected
 			return n.noteProgress(ctx, s, op, spec, serve)
 		}
-		if problem := s.lacksVoters(v); problem != "" {
+		if problem := s.LacksVoters(v); problem != "" {
 			return n.advance(ctx, s, op, op.Phase, problem)
 		}
 		failpoint.Hit("cluster.found.before-done")
@@ -104,64 +102,36 @@ func (n *Node) driveFounding(ctx context.Context, s *system, v *meta.View, op *m
 	return nil
 }
 
-// safeVoters are the voters that the system group needs, where there are as many
-// nodes, before the loss of one disk loses nothing.
-const safeVoters = 3
-
-// lacksVoters says in words what the system group of a founding lacks; until it
-// has its voters, the loss of the founder's disk would lose the cluster.
-func (s *system) lacksVoters(v *meta.View) string {
-	var missing []string
-	wanted := 0
-	voters, _, err := s.Voters()
-	if err != nil {
-		return err.Error()
-	}
-	for _, m := range s.wantedMembers(v) {
-		if !m.Voter {
-			continue
-		}
-		wanted++
-		if !slices.ContainsFunc(voters, func(srv raft.Server) bool { return srv.ID == m.ID }) {
-			missing = append(missing, string(m.Node))
-		}
-	}
-	if need := min(wanted, safeVoters); len(voters) < need {
-		return fmt.Sprintf("%d of %d voters of the system group have caught up; waiting for %s", len(voters), need, strings.Join(missing, ", "))
-	}
-	return ""
-}
-
 // restoreProgress begins what a founding that restores says while nothing is wrong.
 const restoreProgress = "restoring: "
 
 // noteProgress tells how far a restore is, unless it waits for something.
-func (n *Node) noteProgress(ctx context.Context, s *system, op *meta.Operation, spec meta.FoundingSpec, serve int) error {
+func (n *Node) noteProgress(ctx context.Context, s *system.System, op *meta.Operation, spec meta.FoundingSpec, serve int) error {
 	if spec.Restore == nil || op.Error != "" && !strings.HasPrefix(op.Error, restoreProgress) {
 		return nil
 	}
 	return n.advance(ctx, s, op, op.Phase, fmt.Sprintf("%s%d of %d shards serve", restoreProgress, serve, spec.Shards))
 }
 
-func (n *Node) advance(ctx context.Context, s *system, op *meta.Operation, phase, problem string) error {
-	_, err := s.update(ctx, func(v *meta.View) (broadcast.Txn, error) {
+func (n *Node) advance(ctx context.Context, s *system.System, op *meta.Operation, phase, problem string) error {
+	_, err := s.Update(ctx, func(v *meta.View) (broadcast.Txn, error) {
 		o := v.Operation(op.ID)
 		if o == nil || o.Phase == phase && o.Error == problem {
 			return broadcast.Txn{}, nil
 		}
-		return meta.AdvanceOperationTxn(v, s.node.wallMs(), op.ID, phase, problem)
+		return meta.AdvanceOperationTxn(v, n.wallMs(), op.ID, phase, problem)
 	})
 	return err
 }
 
 // place records the first shards, and the states before them if the cluster
 // begins with a checkpoint.
-func (n *Node) place(ctx context.Context, s *system, op *meta.Operation, spec meta.FoundingSpec) error {
+func (n *Node) place(ctx context.Context, s *system.System, op *meta.Operation, spec meta.FoundingSpec) error {
 	var from *snapshot.Checkpoint
 	if spec.Restore != nil {
 		var err error
 		from, err = n.restoredFrom(ctx, spec.Restore)
-		if v, verr := s.view(); err == nil && verr == nil {
+		if v, verr := s.View(); err == nil && verr == nil {
 			err = v.RequireVersion(int(from.FormatVersion), "this checkpoint")
 		}
 		if err != nil {
@@ -169,14 +139,14 @@ func (n *Node) place(ctx context.Context, s *system, op *meta.Operation, spec me
 			return errors.Join(err, n.advance(n.ctx, s, op, op.Phase, err.Error()))
 		}
 		n.restores.note(base.SystemGroup, nil, "")
-		if err := s.stageNonKeyed(ctx, from, op.ID, spec.Restore.Incarnation); err != nil {
+		if err := s.StageNonKeyed(ctx, from, op.ID, spec.Restore.Incarnation); err != nil {
 			return err
 		}
 		if err := n.restoreStates(ctx, s, from); err != nil {
 			return err
 		}
 	}
-	_, err := s.update(ctx, func(v *meta.View) (broadcast.Txn, error) {
+	_, err := s.Update(ctx, func(v *meta.View) (broadcast.Txn, error) {
 		if len(v.Shards()) > 0 {
 			return broadcast.Txn{}, nil
 		}

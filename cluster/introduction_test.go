@@ -13,6 +13,7 @@ import (
 	"github.com/keelstate/keelstate/broadcast"
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster/internal/ancestry"
+	"github.com/keelstate/keelstate/cluster/internal/system"
 	"github.com/keelstate/keelstate/internal/base"
 )
 
@@ -77,11 +78,11 @@ func TestUnknownSystemCommandStopsTheNode(t *testing.T) {
 		cmd[offset] = 99
 		cmd = binary.LittleEndian.AppendUint32(cmd, crc32.Checksum(cmd, castagnoli))
 		var fatal error
-		fsm := &systemFSM{store: broadcast.New(broadcast.Options{}), fatal: func(err error) { fatal = err }}
+		fsm := &system.SystemFSM{Store: broadcast.New(broadcast.Options{}), Fatal: func(err error) { fatal = err }}
 		fsm.Apply(&raft.Log{Index: 1, Data: cmd})
 		fsm.Apply(&raft.Log{Index: 2, Data: known})
 		_, snapErr := fsm.Snapshot()
-		if applied := fsm.store.Snapshot().AppliedIndex(); !errors.Is(fatal, base.ErrFormatVersion) || applied != 0 || snapErr == nil {
+		if applied := fsm.Store.Snapshot().AppliedIndex(); !errors.Is(fatal, base.ErrFormatVersion) || applied != 0 || snapErr == nil {
 			t.Errorf("unknown %s: fatal %v, applied %d, snapshot %v", part, fatal, applied, snapErr)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
+	"github.com/keelstate/keelstate/cluster/internal/system"
 	"github.com/keelstate/keelstate/cluster/raftlog"
 	"github.com/keelstate/keelstate/cluster/transport"
 	"github.com/keelstate/keelstate/internal/base"
@@ -40,7 +41,7 @@ type Node struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
-	system atomic.Pointer[system] // nil before the node is founded or admitted
+	system atomic.Pointer[system.System] // nil before the node is founded or admitted
 	// changes is closed and replaced whenever metadata, leaders or replicas may
 	// have changed (see poke).
 	changes notifier
@@ -288,7 +289,7 @@ func (n *Node) Close() error {
 	errs := closeAll(replicas)
 	if s := n.system.Load(); s != nil {
 		errs = append(errs, s.Group.Close())
-		s.store.Close()
+		s.Store.Close()
 	}
 	n.witness.leave()
 	errs = append(errs, n.transport.Close(), n.closeFiles(true))
@@ -324,3 +325,7 @@ func (n *Node) closeFiles(booted bool) error {
 	}
 	return errors.Join(errs...)
 }
+
+// wallMs is this node's wall clock, for what is shown to people; nothing is
+// decided by it.
+func (n *Node) wallMs() uint64 { return uint64(max(n.opts.WallClock().UnixMilli(), 0)) }

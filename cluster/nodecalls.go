@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 
 	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
+	"github.com/keelstate/keelstate/cluster/internal/system"
 	"github.com/keelstate/keelstate/cluster/transport"
 	"github.com/keelstate/keelstate/internal/base"
 )
@@ -50,8 +51,8 @@ func (n *Node) groupForPoll(id base.GroupID) *raftgroup.Group {
 // unfounded node serves.
 const (
 	methodAdmission     = transport.MethodAdmission
-	methodSystemPropose = uint8(2)
-	methodSystemIndex   = uint8(3)
+	methodSystemPropose = system.MethodPropose
+	methodSystemIndex   = system.MethodIndex
 	methodStatus        = uint8(4)
 	methodHash          = uint8(5)
 	methodTransfer      = uint8(6)
@@ -64,7 +65,7 @@ const (
 	methodProgress      = uint8(14)
 	methodIntroduce     = transport.MethodIntroduce
 	methodLockVersion   = uint8(16)
-	methodNonKeyed      = uint8(17)
+	methodNonKeyed      = system.MethodNonKeyed
 	methodExpiry        = uint8(18)
 )
 

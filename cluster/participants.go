@@ -44,7 +44,7 @@ func (n *Node) RegisterParticipant(ctx context.Context, id string, session base.
 	if err != nil {
 		return nil, err
 	}
-	if _, err := s.update(ctx, func(v *meta.View) (broadcast.Txn, error) { return meta.RegisterTxn(v, n.wallMs(), id, session) }); err != nil {
+	if _, err := s.Update(ctx, func(v *meta.View) (broadcast.Txn, error) { return meta.RegisterTxn(v, n.wallMs(), id, session) }); err != nil {
 		return nil, fmt.Errorf("registering participant %q: %w", id, err)
 	}
 	return n.Participant(ctx, id) // by metadata that are newer than the registration
@@ -56,7 +56,7 @@ func (n *Node) UnregisterParticipant(ctx context.Context, id string, session bas
 	if err != nil {
 		return err
 	}
-	if _, err := s.update(ctx, func(v *meta.View) (broadcast.Txn, error) { return meta.UnregisterTxn(v, id, session) }); err != nil {
+	if _, err := s.Update(ctx, func(v *meta.View) (broadcast.Txn, error) { return meta.UnregisterTxn(v, id, session) }); err != nil {
 		return fmt.Errorf("unregistering participant %q: %w", id, err)
 	}
 	return nil
@@ -69,7 +69,7 @@ func (n *Node) ForgetParticipant(ctx context.Context, id string) error {
 	if err != nil {
 		return err
 	}
-	if _, err := s.update(ctx, func(v *meta.View) (broadcast.Txn, error) { return meta.ForgetTxn(v, id) }); err != nil {
+	if _, err := s.Update(ctx, func(v *meta.View) (broadcast.Txn, error) { return meta.ForgetTxn(v, id) }); err != nil {
 		return fmt.Errorf("forgetting participant %q: %w", id, err)
 	}
 	return nil
@@ -81,7 +81,7 @@ func (n *Node) Participants(ctx context.Context) ([]*ParticipantInfo, error) {
 	if err != nil {
 		return nil, err
 	}
-	v, err := s.sync(ctx)
+	v, err := s.Sync(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -98,7 +98,7 @@ func (n *Node) Participant(ctx context.Context, id string) (*ParticipantInfo, er
 	if err != nil {
 		return nil, err
 	}
-	v, err := s.sync(ctx)
+	v, err := s.Sync(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -114,7 +114,7 @@ func (n *Node) watch(ctx context.Context, look func(v *meta.View) (done bool, er
 	}
 	timer := time.NewTimer(participantPatience)
 	defer timer.Stop()
-	v, err := s.sync(ctx)
+	v, err := s.Sync(ctx)
 	if err != nil {
 		return false, err
 	}
@@ -175,7 +175,7 @@ func (n *Node) AcknowledgeCheckpoint(ctx context.Context, id string, session bas
 	fail := func(c *meta.Checkpoint) error {
 		return &base.Error{Cause: base.ErrCheckpoint, Field: "number", Ordinal: -1, Hint: fmt.Sprintf("checkpoint %d has failed: %s", number, c.Error)}
 	}
-	_, err = s.update(ctx, func(v *meta.View) (broadcast.Txn, error) {
+	_, err = s.Update(ctx, func(v *meta.View) (broadcast.Txn, error) {
 		if c := v.Checkpoint(number); c != nil && c.Phase == meta.CheckpointFailed {
 			return broadcast.Txn{}, fail(c)
 		}

@@ -140,7 +140,7 @@ func (n *Node) reconcileShard(rec *meta.Shard, self *meta.Replica) (changed bool
 	n.mu.Unlock()
 	// What is done here can not be taken back: no restart may know less than the
 	// record that asks for it.
-	if err := n.system.Load().note(); err != nil {
+	if err := n.system.Load().Note(); err != nil {
 		n.logger.Error("noting the metadata", "error", err)
 		return false
 	}
@@ -199,7 +199,7 @@ func (n *Node) checkLoop() {
 		}
 		timer.Reset(n.opts.CheckInterval)
 		if s := n.system.Load(); s != nil {
-			if err := s.note(); err != nil {
+			if err := s.Note(); err != nil {
 				n.logger.Warn("noting the metadata", "error", err)
 			}
 		}
@@ -214,7 +214,7 @@ func (n *Node) checkLoop() {
 		if _, err := s.Leading(); err == nil {
 			n.leadSystem(s, v)
 		}
-		if err := s.snapshotIfLarge(); err != nil {
+		if err := s.SnapshotIfLarge(); err != nil {
 			n.logger.Warn("system snapshot", "error", err)
 		}
 		n.reportDamage()

@@ -8,6 +8,7 @@ import (
 	"github.com/keelstate/keelstate/broadcast"
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster/internal/ancestry"
+	"github.com/keelstate/keelstate/cluster/internal/system"
 	"github.com/keelstate/keelstate/internal/base"
 )
 
@@ -20,7 +21,7 @@ func (n *Node) AllowRejoin(ctx context.Context, node base.NodeID, dryRun bool) (
 		return nil, err
 	}
 	var shards []base.GroupID
-	_, err = s.update(ctx, func(v *meta.View) (broadcast.Txn, error) {
+	_, err = s.Update(ctx, func(v *meta.View) (broadcast.Txn, error) {
 		txn, err := meta.ChangeRejoinTxn(v, node, func(r *meta.NodeRejoin) { r.Allowed = true })
 		if err == nil {
 			shards, err = n.planRejoin(ctx, v, node)
@@ -66,14 +67,14 @@ func (n *Node) claimRejoin(ctx context.Context, node base.NodeID, in introductio
 		return nil
 	}
 	// Without a permission the answer must not wait for a quorum.
-	if v, err := s.view(); err != nil || v.Node(node) == nil || !v.Node(node).Rejoin.Allowed && v.Node(node).Rejoin.Boot != in.Claim {
+	if v, err := s.View(); err != nil || v.Node(node) == nil || !v.Node(node).Rejoin.Allowed && v.Node(node).Rejoin.Boot != in.Claim {
 		return nil
 	}
 	var got meta.NodeRejoin
-	_, err := s.update(ctx, func(v *meta.View) (broadcast.Txn, error) {
+	_, err := s.Update(ctx, func(v *meta.View) (broadcast.Txn, error) {
 		return meta.ChangeRejoinTxn(v, node, func(r *meta.NodeRejoin) {
 			if r.Allowed {
-				_, generation, _ := base.ReplicaID(s.systemReplica(node)).Split()
+				_, generation, _ := base.ReplicaID(s.SystemReplica(node)).Split()
 				epoch := max(r.Epoch, in.History.Epoch, n.witness.book.Peer(node).Epoch)
 				*r = meta.NodeRejoin{Boot: in.Claim, Epoch: max(epoch+1, n.wallMs()),
 					SystemGeneration: max(generation, r.SystemGeneration) + generationGap}
@@ -94,7 +95,7 @@ func (n *Node) claimRejoin(ctx context.Context, node base.NodeID, in introductio
 // the stale log aside and returns the new history; else it returns refusal. Until that
 // history is saved the directory stays refused.
 func (n *Node) useRejoin(boot string, refusal error) (ancestry.History, error) {
-	answers, err := n.probeAll(boot, systemProposeTimeout)
+	answers, err := n.probeAll(boot, system.ProposeTimeout)
 	if err != nil {
 		return ancestry.History{}, err
 	}
@@ -116,11 +117,11 @@ func (n *Node) useRejoin(boot string, refusal error) (ancestry.History, error) {
 
 // withdrawRejoin removes a permission that this node did not need, before a clone
 // can use it.
-func (n *Node) withdrawRejoin(s *system, v *meta.View) {
+func (n *Node) withdrawRejoin(s *system.System, v *meta.View) {
 	if rec := v.Node(n.opts.NodeID); rec == nil || !rec.Rejoin.Allowed {
 		return
 	}
-	_, err := s.update(n.ctx, func(v *meta.View) (broadcast.Txn, error) {
+	_, err := s.Update(n.ctx, func(v *meta.View) (broadcast.Txn, error) {
 		return meta.ChangeRejoinTxn(v, n.opts.NodeID, func(r *meta.NodeRejoin) { r.Allowed = false })
 	})
 	if err != nil && n.ctx.Err() == nil {
@@ -132,7 +133,7 @@ func (n *Node) withdrawRejoin(s *system, v *meta.View) {
 // list every replica that the node had, so all that the cluster records for it count
 // as having existed, and those without a log get new ids (R3).
 func (n *Node) finishRejoin() error {
-	v, err := n.system.Load().sync(n.ctx)
+	v, err := n.system.Load().Sync(n.ctx)
 	if err != nil {
 		return err
 	}

@@ -11,13 +11,9 @@ import (
 
 	"github.com/keelstate/keelstate/broadcast"
 	"github.com/keelstate/keelstate/broadcast/meta"
-	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
+	"github.com/keelstate/keelstate/cluster/internal/system"
 	"github.com/keelstate/keelstate/internal/base"
 )
-
-// maxSystemVoters bounds the voters of the system group; further nodes hold a
-// full copy as learners.
-const maxSystemVoters = 5
 
 // damageReport tells the system leader that a replica must be rebuilt.
 type damageReport struct {
@@ -56,9 +52,9 @@ func (n *Node) reportDamage() {
 // judge each other healthy at the same time, one is replaced, and the other asks
 // again and is told that the first one does not vote yet.
 func (n *Node) replaceDamaged(ctx context.Context, d damageReport) error {
-	ctx, cancel := context.WithTimeout(ctx, systemProposeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, system.ProposeTimeout)
 	defer cancel()
-	_, err := n.system.Load().update(ctx, func(v *meta.View) (broadcast.Txn, error) {
+	_, err := n.system.Load().Update(ctx, func(v *meta.View) (broadcast.Txn, error) {
 		if err := n.othersAreQuorum(ctx, v, d); err != nil {
 			return broadcast.Txn{}, err
 		}
@@ -130,37 +126,6 @@ func replaceReplica(v *meta.View, d damageReport) (broadcast.Txn, error) {
 	return broadcast.Txn{}, nil
 }
 
-// wantedMembers are the members that the system group should have: every
-// admitted node under its newest generation, the first maxSystemVoters of them
-// (in the order of their ids) as voters.
-func (s *system) wantedMembers(v *meta.View) []raftgroup.Member {
-	var out []raftgroup.Member
-	for _, rec := range v.Nodes() {
-		if rec.DiskID == "" || rec.State == meta.NodeRemoved {
-			continue
-		}
-		out = append(out, raftgroup.Member{ID: s.systemReplica(rec.ID), Node: rec.ID, Voter: len(out) < maxSystemVoters})
-	}
-	return out
-}
-
-// systemReplica is the newest known replica id of a node in the system group:
-// what the configuration says, or what the node asked for by rejoining.
-func (s *system) systemReplica(node base.NodeID) raft.ServerID {
-	best := uint64(1)
-	if f := s.Raft.GetConfiguration(); f.Error() == nil {
-		for _, srv := range f.Configuration().Servers {
-			if n, gen, ok := base.ReplicaID(srv.ID).Split(); ok && n == node {
-				best = max(best, gen)
-			}
-		}
-	}
-	s.node.mu.Lock()
-	best = max(best, s.node.mu.rejoins[node])
-	s.node.mu.Unlock()
-	return raft.ServerID(base.MakeReplicaID(node, best))
-}
-
 // rejoinRequest asks the system leader to exchange this node's replica.
 type rejoinRequest struct {
 	Node       base.NodeID `json:"node"`
@@ -228,7 +193,7 @@ func (n *Node) serveRejoin(ctx context.Context, from base.NodeID, req []byte) ([
 		}
 		return n.transport.Call(ctx, leader, methodRejoin, req)
 	}
-	v, err := s.sync(ctx)
+	v, err := s.Sync(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -243,7 +208,7 @@ func (n *Node) serveRejoin(ctx context.Context, from base.NodeID, req []byte) ([
 
 // renewOwnRecord keeps this node's addresses in the metadata true, when it was
 // started with others.
-func (n *Node) renewOwnRecord(s *system, v *meta.View) {
+func (n *Node) renewOwnRecord(s *system.System, v *meta.View) {
 	rec := v.Node(n.opts.NodeID)
 	if rec == nil || rec.DiskID == "" {
 		return
@@ -253,9 +218,9 @@ func (n *Node) renewOwnRecord(s *system, v *meta.View) {
 	if rec.RaftAddr == want.RaftAddr && rec.GRPCAddr == want.GRPCAddr && rec.HTTPAddr == want.HTTPAddr && rec.Zone == want.Zone {
 		return
 	}
-	ctx, cancel := context.WithTimeout(n.ctx, systemProposeTimeout)
+	ctx, cancel := context.WithTimeout(n.ctx, system.ProposeTimeout)
 	defer cancel()
-	_, err := s.update(ctx, func(v *meta.View) (broadcast.Txn, error) { return meta.AdmitNodeTxn(v, want) })
+	_, err := s.Update(ctx, func(v *meta.View) (broadcast.Txn, error) { return meta.AdmitNodeTxn(v, want) })
 	if err != nil && n.ctx.Err() == nil {
 		n.logger.Warn("renewing this node's addresses", "error", err)
 	}
@@ -263,7 +228,7 @@ func (n *Node) renewOwnRecord(s *system, v *meta.View) {
 
 // purgeDropped forgets dropped states once every shard's leader has dropped
 // them.
-func (n *Node) purgeDropped(ctx context.Context, s *system, v *meta.View) error {
+func (n *Node) purgeDropped(ctx context.Context, s *system.System, v *meta.View) error {
 	dropped := v.Dropped()
 	// A checkpoint that runs tells a restore which states were dropped behind its
 	// barriers; and a founding that restores has no shards yet that could tell.
@@ -302,6 +267,6 @@ func (n *Node) purgeDropped(ctx context.Context, s *system, v *meta.View) error 
 	if len(ids) == 0 {
 		return nil
 	}
-	_, err = s.update(ctx, func(v *meta.View) (broadcast.Txn, error) { return meta.PurgeDroppedTxn(v, ids), nil })
+	_, err = s.Update(ctx, func(v *meta.View) (broadcast.Txn, error) { return meta.PurgeDroppedTxn(v, ids), nil })
 	return err
 }

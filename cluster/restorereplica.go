@@ -15,6 +15,7 @@ import (
 	"github.com/keelstate/keelstate/broadcast"
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster/internal/datadir"
+	"github.com/keelstate/keelstate/cluster/internal/system"
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/failpoint"
@@ -89,10 +90,10 @@ func restoredStates(c *snapshot.Checkpoint) meta.RestoredStates {
 }
 
 // restoreStates declares what the checkpoint declares, before shards are placed.
-func (n *Node) restoreStates(ctx context.Context, s *system, c *snapshot.Checkpoint) error {
+func (n *Node) restoreStates(ctx context.Context, s *system.System, c *snapshot.Checkpoint) error {
 	want := restoredStates(c)
 	for more := true; more; {
-		_, err := s.update(ctx, func(v *meta.View) (broadcast.Txn, error) {
+		_, err := s.Update(ctx, func(v *meta.View) (broadcast.Txn, error) {
 			txn, err := meta.RestoreStatesTxn(v, want)
 			more = !meta.Empty(txn)
 			return txn, err
@@ -177,7 +178,7 @@ func (r *replica) seed(rec *meta.Shard, self meta.Replica) error {
 // without a text that it does not wait any more.
 func (n *Node) noteRestore(who, text string) {
 	s := n.system.Load()
-	v, err := s.view()
+	v, err := s.View()
 	if err != nil || n.ctx.Err() != nil {
 		return
 	}
@@ -188,7 +189,7 @@ func (n *Node) noteRestore(who, text string) {
 	if text != "" {
 		text = who + text
 	}
-	ctx, cancel := context.WithTimeout(n.ctx, systemProposeTimeout)
+	ctx, cancel := context.WithTimeout(n.ctx, system.ProposeTimeout)
 	defer cancel()
 	if err := n.advance(ctx, s, op, op.Phase, text); err != nil && n.ctx.Err() == nil {
 		n.logger.Debug("noting what a restore waits for", "error", err)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/keelstate/keelstate/broadcast"
 	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/system"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/snapshot"
 )
@@ -103,7 +104,7 @@ func (n *Node) PlanRollback(ctx context.Context, number uint64) (*RollbackInfo, 
 	if err != nil {
 		return nil, err
 	}
-	v, err := s.sync(ctx)
+	v, err := s.Sync(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -154,11 +155,11 @@ func (n *Node) Rollback(ctx context.Context, req RollbackRequest, fn func(*Rollb
 }
 
 // startRollback starts a rollback, or finds the one that the request is one with.
-func (n *Node) startRollback(ctx context.Context, s *system, start meta.RollbackStart) (id uint64, err error) {
+func (n *Node) startRollback(ctx context.Context, s *system.System, start meta.RollbackStart) (id uint64, err error) {
 	for {
 		changed := n.changes.wait()
 		opening := uint64(0)
-		_, err := s.update(ctx, func(v *meta.View) (broadcast.Txn, error) {
+		_, err := s.Update(ctx, func(v *meta.View) (broadcast.Txn, error) {
 			opening = 0
 			if r := v.RunningRollback(); r != nil && r.Checkpoint == start.Checkpoint {
 				if id = r.ID; !r.Opening() {
@@ -245,7 +246,7 @@ func (n *Node) RollbackStatus(ctx context.Context, operation uint64) (*RollbackI
 	if err != nil {
 		return nil, err
 	}
-	v, err := s.sync(ctx)
+	v, err := s.Sync(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -275,7 +276,7 @@ func (n *Node) AbortRollback(ctx context.Context) (*RollbackInfo, error) {
 		return nil, err
 	}
 	var id uint64
-	_, err = s.update(ctx, func(v *meta.View) (broadcast.Txn, error) {
+	_, err = s.Update(ctx, func(v *meta.View) (broadcast.Txn, error) {
 		if r := v.RunningRollback(); r != nil {
 			id = r.ID
 		} else if id == 0 {

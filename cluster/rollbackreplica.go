@@ -21,6 +21,7 @@ import (
 	"github.com/keelstate/keelstate/broadcast"
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster/internal/datadir"
+	"github.com/keelstate/keelstate/cluster/internal/system"
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/failpoint"
@@ -411,7 +412,7 @@ func (r *replica) leadRollback(v *meta.View, op *meta.Rollback, s *meta.Rollback
 	}
 	r.Spawn(func() {
 		defer r.rollback.leading.Store(false)
-		ctx, cancel := context.WithTimeout(r.Ctx, systemProposeTimeout)
+		ctx, cancel := context.WithTimeout(r.Ctx, system.ProposeTimeout)
 		defer cancel()
 		state, err := step(ctx)
 		if err == nil && state != "" {

@@ -2,13 +2,10 @@ package cluster
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/keelstate/keelstate/cluster/internal/datadir"
-	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/snapshot"
 )
 
@@ -33,12 +30,4 @@ func (s *snapStore) CheckFiles(own raft.SnapshotMeta) error {
 		return err
 	}
 	return checkSizes(files, manifest)
-}
-
-func (s *systemSnapshots) CheckFiles(own raft.SnapshotMeta) error {
-	st, err := os.Stat(filepath.Join(s.dir, own.ID, "state.bin"))
-	if err == nil && st.Size() != own.Size {
-		err = fmt.Errorf("snapshot %s has %d of %d bytes: %w", own.ID, st.Size(), own.Size, base.ErrCorrupt)
-	}
-	return err
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
+	"github.com/keelstate/keelstate/cluster/internal/system"
 	"github.com/keelstate/keelstate/internal/base"
 )
 
@@ -34,7 +35,7 @@ func (n *Node) NodeStatus(context.Context) (*NodeStatus, error) {
 	}
 	if s := n.system.Load(); s != nil {
 		gs := groupStatus(&s.Group)
-		gs.Applied = s.store.Snapshot().AppliedIndex()
+		gs.Applied = s.Store.Snapshot().AppliedIndex()
 		gs.Ready = true
 		st.Groups = append(st.Groups, gs)
 	}
@@ -308,7 +309,7 @@ func missingVoters(s *ClusterStatus) []string {
 			members++
 		}
 	}
-	if want := min(members-len(s.Unreachable), maxSystemVoters); systemVoters < want {
+	if want := min(members-len(s.Unreachable), system.MaxSystemVoters); systemVoters < want {
 		out = append(out, fmt.Sprintf("the system group has %d voters that can be reached, not %d: one is being rebuilt", systemVoters, want))
 	}
 	return out

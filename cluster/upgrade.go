@@ -81,7 +81,7 @@ func (n *Node) UpgradeStatus(ctx context.Context) (*UpgradeStatus, error) {
 	}
 	brief, cancel := context.WithTimeout(ctx, 2*n.opts.ElectionTimeout)
 	defer cancel()
-	if _, err := s.sync(brief); err != nil {
+	if _, err := s.Sync(brief); err != nil {
 		n.logger.Debug("reading the cluster version", "error", err)
 	}
 	status, err := n.Status(ctx)
@@ -148,7 +148,7 @@ func (n *Node) raiseVersion(ctx context.Context, choose func(*UpgradeStatus) (in
 	if err != nil {
 		return err
 	}
-	_, err = s.update(ctx, func(v *meta.View) (broadcast.Txn, error) {
+	_, err = s.Update(ctx, func(v *meta.View) (broadcast.Txn, error) {
 		st, err := n.UpgradeStatus(ctx)
 		if err != nil {
 			return broadcast.Txn{}, err

@@ -341,7 +341,7 @@ func (n *Node) tellCheckpoint(ctx context.Context, number uint64, build func(*me
 	for {
 		s, err := n.founded()
 		if err == nil {
-			_, err = s.update(ctx, build)
+			_, err = s.Update(ctx, build)
 		}
 		sentinel := base.SentinelOf(err)
 		if err == nil || ctx.Err() != nil || !sentinel.Retryable && sentinel.Outcome != base.OutcomeUnknown {

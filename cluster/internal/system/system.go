@@ -1,4 +1,4 @@
-package cluster
+package system
 
 import (
 	"context"
@@ -14,28 +14,29 @@ import (
 	"github.com/keelstate/keelstate/broadcast"
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
+	"github.com/keelstate/keelstate/cluster/transport"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/failpoint"
 	"github.com/keelstate/keelstate/internal/nonkeyed/service"
 )
 
-// systemProposeTimeout bounds one proposal to the system group, forwarding
+// ProposeTimeout bounds one proposal to the system group, forwarding
 // included, where the caller's context does not.
-const systemProposeTimeout = 10 * time.Second
+const ProposeTimeout = 10 * time.Second
 
-// system is this node's replica of the system group: the replicated map with
+// System is this node's replica of the system group: the replicated map with
 // the cluster's metadata, a full copy on every node.
-type system struct {
+type System struct {
 	raftgroup.Group
-	node   *Node
-	store  *broadcast.Store
+	opts   Options
+	Store  *broadcast.Store
 	mirror *meta.Mirror
-	// nonKeyed serves the users' part of the map.
-	nonKeyed *service.Service
+	// NonKeyed serves the users' part of the map.
+	NonKeyed *service.Service
 	// clock gives this leader's stamps; of its last term if it does not lead now.
 	clock atomic.Pointer[leaseClock]
-	// graceUntil is when a new leader begins to end sessions; nil or past: now.
-	graceUntil atomic.Pointer[time.Time]
+	// GraceUntil is when a new leader begins to end sessions; nil or past: now.
+	GraceUntil atomic.Pointer[time.Time]
 	// noting holds one token for who owns noted, the revision that the log
 	// remembers as applied: a lock that is held while the disk works.
 	noting chan struct{}
@@ -46,17 +47,44 @@ type system struct {
 // a command that this node has applied, and so knows to be committed.
 const appliedKey = "Applied"
 
-// startSystem starts the replica. bootstrap is set on the founding node only.
-func (n *Node) startSystem(generation uint64, bootstrap bool) (*system, error) {
-	id := base.MakeReplicaID(n.opts.NodeID, generation)
-	s := &system{node: n, noting: make(chan struct{}, 1), store: broadcast.New(broadcast.Options{})}
-	s.mirror = meta.NewMirror(s.store)
-	s.nonKeyed = service.New(systemGroup{s}, s.store)
-	if err := s.Init(n.ctx, n.groupOptions(base.SystemGroup), base.SystemGroup, id, generation); err != nil {
+// The calls between nodes that the system group serves (docs/formats/node-calls.md).
+const (
+	MethodPropose  = uint8(2)
+	MethodIndex    = uint8(3)
+	MethodNonKeyed = uint8(17)
+)
+
+// Options are what the system group needs of its node.
+type Options struct {
+	*raftgroup.Options
+	Transport *transport.Transport
+
+	// These are described in cluster.Options.
+	NodeID                    base.NodeID
+	DataDir                   string
+	LogMaxBytes, LogKeepBytes uint64
+
+	// Fatal stops the node.
+	Fatal func(error)
+	// Changed is called when leadership may have changed; it must not block.
+	Changed func()
+	// CheckSpace fails while the disk is too full for writes that add data.
+	CheckSpace func() error
+	// Rejoining returns the generation that a node asked for after it lost its log, or 0.
+	Rejoining func(base.NodeID) uint64
+}
+
+// Start starts the replica. bootstrap is set on the founding node only.
+func Start(ctx context.Context, o Options, generation uint64, bootstrap bool) (*System, error) {
+	id := base.MakeReplicaID(o.NodeID, generation)
+	s := &System{opts: o, noting: make(chan struct{}, 1), Store: broadcast.New(broadcast.Options{})}
+	s.mirror = meta.NewMirror(s.Store)
+	s.NonKeyed = service.New(systemGroup{s}, s.Store)
+	if err := s.Init(ctx, o.Options, base.SystemGroup, id, generation); err != nil {
 		return nil, err
 	}
-	dir := filepath.Join(n.opts.DataDir, "system", fmt.Sprintf("%d", generation))
-	snaps, err := openSystemSnapshots(n.opts.DataDir, dir, s.RaftLogger())
+	dir := filepath.Join(o.DataDir, "system", fmt.Sprintf("%d", generation))
+	snaps, err := openSystemSnapshots(o.DataDir, dir, s.RaftLogger())
 	if err != nil {
 		return nil, fmt.Errorf("opening the system group's snapshots: %w", err)
 	}
@@ -70,15 +98,15 @@ func (n *Node) startSystem(generation uint64, bootstrap bool) (*system, error) {
 	var first *raft.Configuration
 	if bootstrap {
 		first = &raft.Configuration{Servers: []raft.Server{{
-			ID: raft.ServerID(id), Address: raft.ServerAddress(n.opts.NodeID), Suffrage: raft.Voter}}}
+			ID: raft.ServerID(id), Address: raft.ServerAddress(o.NodeID), Suffrage: raft.Voter}}}
 	}
-	err = s.Group.Start(n.transport, raftgroup.Hooks{
-		FSM: &systemFSM{store: s.store, fatal: n.fatal, changed: s.nonKeyed.Applied}, Snaps: snaps,
-		TakeOffice: s.takeOffice, Changed: n.poke,
-		Applied: func() uint64 { return s.store.Snapshot().AppliedIndex() },
+	err = s.Start(o.Transport, raftgroup.Hooks{
+		FSM: &SystemFSM{Store: s.Store, Fatal: o.Fatal, changed: s.NonKeyed.Applied}, Snaps: snaps,
+		TakeOffice: s.takeOffice, Changed: o.Changed,
+		Applied: func() uint64 { return s.Store.Snapshot().AppliedIndex() },
 		// A log that does not fit its promises is looked at by checkSystem at the
 		// next start.
-		Stopped: n.fatal,
+		Stopped: o.Fatal,
 	}, first)
 	if err != nil {
 		return nil, err
@@ -88,7 +116,7 @@ func (n *Node) startSystem(generation uint64, bootstrap bool) (*system, error) {
 
 // checkRestart demands that the log goes on where the newest snapshot ends, and
 // returns that index; else the replica is damaged (base.ErrDamaged, R3).
-func (s *system) checkRestart(snaps raft.SnapshotStore) (end uint64, err error) {
+func (s *System) checkRestart(snaps raft.SnapshotStore) (end uint64, err error) {
 	metas, err := snaps.List()
 	if err != nil {
 		return 0, fmt.Errorf("listing the system group's snapshots: %w", err)
@@ -118,7 +146,7 @@ func (s *system) checkRestart(snaps raft.SnapshotStore) (end uint64, err error) 
 // that restarts knows its shards, and serves them, while the system group has no
 // quorum to say what is committed. Raft hands the same entries over again; the
 // map skips them.
-func (s *system) restore(snaps raft.SnapshotStore, end uint64) error {
+func (s *System) restore(snaps raft.SnapshotStore, end uint64) error {
 	failpoint.Hit("cluster.metadata.restore")
 	metas, err := snaps.List()
 	if err != nil {
@@ -137,7 +165,7 @@ func (s *system) restore(snaps raft.SnapshotStore, end uint64) error {
 	if err != nil {
 		return err
 	}
-	if held := max(last, end, s.store.Snapshot().AppliedIndex()); applied > held {
+	if held := max(last, end, s.Store.Snapshot().AppliedIndex()); applied > held {
 		return fmt.Errorf("entry %d was applied, log and snapshots end at %d: %w", applied, held, base.ErrDamaged)
 	}
 	for i := end + 1; i <= min(applied, last); i++ {
@@ -149,39 +177,39 @@ func (s *system) restore(snaps raft.SnapshotStore, end uint64) error {
 			continue
 		}
 		// What the map refuses it refused the first time too.
-		if _, err := s.store.Apply(i, e.Data); err != nil {
+		if _, err := s.Store.Apply(i, e.Data); err != nil {
 			if err := unreadable(&e); err != nil {
 				return err
 			}
 		}
-		s.nonKeyed.Applied()
+		s.NonKeyed.Applied()
 	}
-	s.noted = s.store.Snapshot().Revision()
+	s.noted = s.Store.Snapshot().Revision()
 	return nil
 }
 
-func (s *system) restoreSnapshot(snaps raft.SnapshotStore, id string) error {
+func (s *System) restoreSnapshot(snaps raft.SnapshotStore, id string) error {
 	_, rc, err := snaps.Open(id) // checks the checksum
 	if err != nil {
 		return fmt.Errorf("opening snapshot %s: %w: %w", id, base.ErrDamaged, err)
 	}
-	err = s.store.Restore(rc)
+	err = s.Store.Restore(rc)
 	if errors.Is(err, base.ErrCorrupt) {
 		err = fmt.Errorf("snapshot %s: %w: %w", id, base.ErrDamaged, err)
 	}
 	return errors.Join(err, rc.Close())
 }
 
-// note makes durable how far this node's copy of the metadata is, if it has
+// Note makes durable how far this node's copy of the metadata is, if it has
 // changed: a restart does not know less (restore).
-func (s *system) note() error {
+func (s *System) Note() error {
 	select {
 	case s.noting <- struct{}{}:
 	case <-s.Ctx.Done():
 		return fmt.Errorf("noting the metadata: %w", base.ErrClosed)
 	}
 	defer func() { <-s.noting }()
-	snap := s.store.Snapshot()
+	snap := s.Store.Snapshot()
 	if snap.Revision() <= s.noted {
 		return nil
 	}
@@ -193,29 +221,36 @@ func (s *system) note() error {
 	return nil
 }
 
+// Noted is the revision that a restart of this node would begin with at least.
+func (s *System) Noted() base.Revision {
+	s.noting <- struct{}{}
+	defer func() { <-s.noting }()
+	return s.noted
+}
+
 // takeOffice proposes the term's first command, a tick of the system clock.
-func (s *system) takeOffice(ctx context.Context, r *raft.Raft, _ uint64) (uint64, error) {
+func (s *System) takeOffice(ctx context.Context, r *raft.Raft, _ uint64) (uint64, error) {
 	// Everything before is applied after a barrier: the clock is then the
 	// newest that any leader gave.
 	if err := s.AwaitIn(ctx, r.Barrier(raftgroup.EnqueueTimeout)); err != nil {
 		return 0, raftgroup.Classify(err)
 	}
 	start := time.Now()
-	committed := s.store.Snapshot().Clock()
-	clock := newLeaseClock(func() time.Duration { return time.Since(start) }, leaseStep(s.node.opts.CheckInterval), committed)
+	committed := s.Store.Snapshot().Clock()
+	clock := newLeaseClock(func() time.Duration { return time.Since(start) }, leaseStep(s.opts.CheckInterval), committed)
 	if err := s.AwaitIn(ctx, r.Apply(broadcast.EncodeTick(clock.stampMs(committed)), raftgroup.EnqueueTimeout)); err != nil {
 		return 0, raftgroup.Classify(err)
 	}
 	s.clock.Store(clock)
-	v, err := s.view()
+	v, err := s.View()
 	if err != nil {
 		return 0, err
 	}
 	// The clock stood while nobody led, but clients have yet to find this leader.
-	s.graceUntil.Store(nil)
+	s.GraceUntil.Store(nil)
 	if v.SessionCount() > 0 {
 		until := time.Now().Add(sessionGrace)
-		s.graceUntil.Store(&until)
+		s.GraceUntil.Store(&until)
 	}
 	return committed, ctx.Err()
 }
@@ -223,54 +258,50 @@ func (s *system) takeOffice(ctx context.Context, r *raft.Raft, _ uint64) (uint64
 // sessionGrace is for how long a new leader ends no sessions.
 const sessionGrace = 20 * time.Second
 
-// stampMs is the stamp for a proposal of this leader (leaseClock).
-func (s *system) stampMs() (uint64, error) {
+// StampMs is the stamp for a proposal of this leader (leaseClock).
+func (s *System) StampMs() (uint64, error) {
 	c := s.clock.Load()
 	if c == nil {
 		return 0, s.NotLeader()
 	}
-	return c.stampMs(s.store.Snapshot().Clock()), nil
+	return c.stampMs(s.Store.Snapshot().Clock()), nil
 }
 
-// wallMs is this node's wall clock, for what is shown to people; nothing is
-// decided by it.
-func (n *Node) wallMs() uint64 { return uint64(max(n.opts.WallClock().UnixMilli(), 0)) }
-
-// leaseFromMs is from when a lease counts that is given by the view. The leader
+// LeaseFromMs is from when a lease counts that is given by the view. The leader
 // may be ahead of it by one step, so that the lease may be so much longer, and is
 // never shorter.
-func (s *system) leaseFromMs(v *meta.View) uint64 {
-	return v.Clock() + uint64(leaseStep(s.node.opts.CheckInterval).Milliseconds())
+func (s *System) LeaseFromMs(v *meta.View) uint64 {
+	return v.Clock() + uint64(leaseStep(s.opts.CheckInterval).Milliseconds())
 }
 
-// view is the newest metadata that this node knows.
-func (s *system) view() (*meta.View, error) { return s.mirror.View() }
+// View is the newest metadata that this node knows.
+func (s *System) View() (*meta.View, error) { return s.mirror.View() }
 
-// sync makes this node's copy at least as new as every change that was
+// Sync makes this node's copy at least as new as every change that was
 // acknowledged anywhere before the call: a linearizable read of the metadata.
-func (s *system) sync(ctx context.Context) (*meta.View, error) {
-	ctx, cancel := context.WithTimeout(ctx, systemProposeTimeout)
+func (s *System) Sync(ctx context.Context) (*meta.View, error) {
+	ctx, cancel := context.WithTimeout(ctx, ProposeTimeout)
 	defer cancel()
 	index, err := s.leaderIndex(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if err := s.store.WaitForIndex(ctx, index); err != nil {
+	if err := s.Store.WaitForIndex(ctx, index); err != nil {
 		return nil, fmt.Errorf("waiting for the metadata: %w: %w", base.ErrNoQuorum, err)
 	}
-	return s.view()
+	return s.View()
 }
 
 // leaderIndex asks the leader for a confirmed index; it retries while an
 // election is under way.
-func (s *system) leaderIndex(ctx context.Context) (uint64, error) {
+func (s *System) leaderIndex(ctx context.Context) (uint64, error) {
 	var index uint64
 	err := s.withLeader(ctx, func() error {
 		i, err := s.ReadIndex(ctx)
 		index = i
 		return err
 	}, func(leader base.NodeID) error {
-		reply, err := s.node.transport.Call(ctx, leader, methodSystemIndex, nil)
+		reply, err := s.opts.Transport.Call(ctx, leader, MethodIndex, nil)
 		if err != nil { // a read has no effect: asking again is always safe
 			return fmt.Errorf("%w: %w", base.ErrNoQuorum, err)
 		}
@@ -281,14 +312,14 @@ func (s *system) leaderIndex(ctx context.Context) (uint64, error) {
 
 // withLeader runs local if this replica leads, else remote with the leader's
 // node. What was not applied is tried again until the context ends.
-func (s *system) withLeader(ctx context.Context, local func() error, remote func(base.NodeID) error) error {
+func (s *System) withLeader(ctx context.Context, local func() error, remote func(base.NodeID) error) error {
 	for {
 		var err error
 		leader := s.LeaderNode()
 		switch {
 		case s.Raft.State() == raft.Leader:
 			err = local()
-		case leader == "" || leader == s.node.opts.NodeID:
+		case leader == "" || leader == s.opts.NodeID:
 			err = s.NotLeader()
 		default:
 			err = remote(leader)
@@ -307,10 +338,10 @@ func (s *system) withLeader(ctx context.Context, local func() error, remote func
 	}
 }
 
-// propose brings a transaction into the system group's log, here or at the
+// Propose brings a transaction into the system group's log, here or at the
 // leader, and waits until this node's copy has it.
-func (s *system) propose(ctx context.Context, txn broadcast.Txn) (broadcast.Result, error) {
-	ctx, cancel := context.WithTimeout(ctx, systemProposeTimeout)
+func (s *System) Propose(ctx context.Context, txn broadcast.Txn) (broadcast.Result, error) {
+	ctx, cancel := context.WithTimeout(ctx, ProposeTimeout)
 	defer cancel()
 	var res broadcast.Result
 	err := s.withLeader(ctx, func() error {
@@ -322,7 +353,7 @@ func (s *system) propose(ctx context.Context, txn broadcast.Txn) (broadcast.Resu
 		if err != nil {
 			return err
 		}
-		reply, err := s.node.transport.Call(ctx, leader, methodSystemPropose, cmd)
+		reply, err := s.opts.Transport.Call(ctx, leader, MethodPropose, cmd)
 		if err != nil {
 			return err
 		}
@@ -332,18 +363,18 @@ func (s *system) propose(ctx context.Context, txn broadcast.Txn) (broadcast.Resu
 		return res, err
 	}
 	// The index covers transactions that changed nothing as well.
-	if err := s.store.WaitForIndex(ctx, res.Index); err != nil {
+	if err := s.Store.WaitForIndex(ctx, res.Index); err != nil {
 		return res, fmt.Errorf("waiting for revision %d: %w", res.Revision, base.ErrDeadline)
 	}
 	return res, res.Err()
 }
 
 // proposeHere proposes at this leader, with its own stamp, and waits no longer than ctx.
-func (s *system) proposeHere(ctx context.Context, txn broadcast.Txn) (broadcast.Result, error) {
+func (s *System) proposeHere(ctx context.Context, txn broadcast.Txn) (broadcast.Result, error) {
 	if _, err := s.Leading(); err != nil {
 		return broadcast.Result{}, err
 	}
-	stamp, err := s.stampMs()
+	stamp, err := s.StampMs()
 	if err != nil {
 		return broadcast.Result{}, err
 	}
@@ -367,11 +398,11 @@ func (s *system) proposeHere(ctx context.Context, txn broadcast.Txn) (broadcast.
 // maxRebuilds bounds how often update builds its transaction again.
 const maxRebuilds = 20
 
-// update builds a transaction from a view that is linearizable at the call and
+// Update builds a transaction from a view that is linearizable at the call and
 // proposes it, again from a newer view when a condition failed. build returns an
 // empty transaction when there is nothing to do.
-func (s *system) update(ctx context.Context, build func(*meta.View) (broadcast.Txn, error)) (base.Revision, error) {
-	v, err := s.sync(ctx)
+func (s *System) Update(ctx context.Context, build func(*meta.View) (broadcast.Txn, error)) (base.Revision, error) {
+	v, err := s.Sync(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -383,7 +414,7 @@ func (s *system) update(ctx context.Context, build func(*meta.View) (broadcast.T
 		if meta.Empty(txn) {
 			return v.Revision(), nil
 		}
-		res, err := s.propose(ctx, txn)
+		res, err := s.Propose(ctx, txn)
 		if err == nil {
 			return res.Revision, nil
 		}
@@ -392,17 +423,17 @@ func (s *system) update(ctx context.Context, build func(*meta.View) (broadcast.T
 		}
 		// After an unknown outcome too: the conditions of the rebuilt
 		// transaction see whether the first one was applied.
-		if v, err = s.sync(ctx); err != nil {
+		if v, err = s.Sync(ctx); err != nil {
 			return 0, err
 		}
 	}
 	return 0, fmt.Errorf("changing the metadata: too many conflicting changes: %w", base.ErrOverloaded)
 }
 
-// serveSystem registers what other nodes may ask of the system leader.
-func (s *system) serveSystem() {
-	t := s.node.transport
-	t.Handle(methodSystemPropose, func(ctx context.Context, _ base.NodeID, req []byte) ([]byte, error) {
+// ServeSystem registers what other nodes may ask of the system leader.
+func (s *System) ServeSystem() {
+	t := s.opts.Transport
+	t.Handle(MethodPropose, func(ctx context.Context, _ base.NodeID, req []byte) ([]byte, error) {
 		cmd, err := broadcast.DecodeCommand(req)
 		if err != nil {
 			return nil, err
@@ -416,10 +447,10 @@ func (s *system) serveSystem() {
 		}
 		return json.Marshal(res)
 	})
-	t.Handle(methodNonKeyed, func(ctx context.Context, _ base.NodeID, req []byte) ([]byte, error) {
-		return s.nonKeyed.Serve(ctx, req)
+	t.Handle(MethodNonKeyed, func(ctx context.Context, _ base.NodeID, req []byte) ([]byte, error) {
+		return s.NonKeyed.Serve(ctx, req)
 	})
-	t.Handle(methodSystemIndex, func(ctx context.Context, _ base.NodeID, _ []byte) ([]byte, error) {
+	t.Handle(MethodIndex, func(ctx context.Context, _ base.NodeID, _ []byte) ([]byte, error) {
 		index, err := s.ReadIndex(ctx)
 		if err != nil {
 			return nil, err
@@ -428,12 +459,12 @@ func (s *system) serveSystem() {
 	})
 }
 
-// snapshotIfLarge cuts the system group's log by bytes.
-func (s *system) snapshotIfLarge() error {
-	if s.Log.Bytes() < s.node.opts.LogMaxBytes/4 {
+// SnapshotIfLarge cuts the system group's log by bytes.
+func (s *System) SnapshotIfLarge() error {
+	if s.Log.Bytes() < s.opts.LogMaxBytes/4 {
 		return nil
 	}
-	if err := s.Raft.ReloadConfig(s.Reloadable(s.Log, s.node.opts.LogKeepBytes/4)); err != nil {
+	if err := s.Raft.ReloadConfig(s.Reloadable(s.Log, s.opts.LogKeepBytes/4)); err != nil {
 		return err
 	}
 	if err := s.Raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {

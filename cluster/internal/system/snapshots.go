@@ -1,13 +1,15 @@
-package cluster
+package system
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
 	"github.com/keelstate/keelstate/cluster/internal/datadir"
+	"github.com/keelstate/keelstate/internal/base"
 )
 
 // retainSystemSnapshots is how many snapshots of the system group are kept.
@@ -68,4 +70,12 @@ func (k *systemSink) Close() error {
 		return fmt.Errorf("making snapshot %s of the system group durable: %w", k.ID(), err)
 	}
 	return nil
+}
+
+func (s *systemSnapshots) CheckFiles(own raft.SnapshotMeta) error {
+	st, err := os.Stat(filepath.Join(s.dir, own.ID, "state.bin"))
+	if err == nil && st.Size() != own.Size {
+		err = fmt.Errorf("snapshot %s has %d of %d bytes: %w", own.ID, st.Size(), own.Size, base.ErrCorrupt)
+	}
+	return err
 }

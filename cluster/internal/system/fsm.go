@@ -1,4 +1,4 @@
-package cluster
+package system
 
 import (
 	"fmt"
@@ -11,13 +11,13 @@ import (
 	"github.com/keelstate/keelstate/internal/failpoint"
 )
 
-// systemFSM feeds the system group's committed entries to the replicated map.
+// SystemFSM feeds the system group's committed entries to the replicated map.
 // The map is memory: system.restore builds it at start, before raft does anything.
-type systemFSM struct {
-	store *broadcast.Store
-	// fatal is called when the map cannot follow its log (base.ErrFormatVersion:
+type SystemFSM struct {
+	Store *broadcast.Store
+	// Fatal is called when the map cannot follow its log (base.ErrFormatVersion:
 	// a newer build wrote an entry); the replica must stop.
-	fatal func(error)
+	Fatal func(error)
 	// changed is called after each command that changed the map; may be nil.
 	changed func()
 	// stopped is why nothing more is applied; owned by raft's apply goroutine.
@@ -31,16 +31,16 @@ type systemResult struct {
 }
 
 // Apply implements raft.FSM.
-func (f *systemFSM) Apply(l *raft.Log) any {
+func (f *SystemFSM) Apply(l *raft.Log) any {
 	failpoint.Hit("cluster.metadata.before-apply")
 	if f.stopped == nil {
 		f.stopped = unreadable(l)
 	}
 	if f.stopped != nil {
-		f.fatal(f.stopped)
+		f.Fatal(f.stopped)
 		return systemResult{err: f.stopped}
 	}
-	r, err := f.store.Apply(l.Index, l.Data)
+	r, err := f.Store.Apply(l.Index, l.Data)
 	failpoint.Hit("cluster.metadata.applied")
 	if r.Changed && f.changed != nil {
 		f.changed()
@@ -49,17 +49,17 @@ func (f *systemFSM) Apply(l *raft.Log) any {
 }
 
 // Snapshot implements raft.FSM in O(1).
-func (f *systemFSM) Snapshot() (raft.FSMSnapshot, error) {
+func (f *SystemFSM) Snapshot() (raft.FSMSnapshot, error) {
 	if f.stopped != nil {
 		return nil, f.stopped // it would stand for entries that were not applied
 	}
-	return &systemSnapshot{snap: f.store.Snapshot()}, nil
+	return &systemSnapshot{snap: f.Store.Snapshot()}, nil
 }
 
 // Restore implements raft.FSM: all or nothing.
-func (f *systemFSM) Restore(r io.ReadCloser) error {
-	defer r.Close()
-	return f.store.Restore(r)
+func (f *SystemFSM) Restore(r io.ReadCloser) error {
+	defer func() { _ = r.Close() }() // it was only read
+	return f.Store.Restore(r)
 }
 
 type systemSnapshot struct{ snap *broadcast.Snapshot }
@@ -69,7 +69,7 @@ func (s *systemSnapshot) Persist(sink raft.SnapshotSink) error {
 	failpoint.Hit("cluster.system-snapshot.begin")
 	if err := s.snap.Write(sink); err != nil {
 		cerr := sink.Cancel()
-		return fmt.Errorf("writing the system snapshot: %w (cancel: %v)", err, cerr)
+		return fmt.Errorf("writing the system snapshot: %w (cancel: %s)", err, fmt.Sprint(cerr))
 	}
 	failpoint.Hit("cluster.system-snapshot.written")
 	return sink.Close()

@@ -1,4 +1,4 @@
-package cluster
+package system
 
 import (
 	"context"
@@ -12,12 +12,12 @@ import (
 // Who notes the metadata while another waits for a hung disk with that goes on
 // when the node closes.
 func TestNotingEndsWithItsGroup(t *testing.T) {
-	s := &system{noting: make(chan struct{}, 1)}
+	s := &System{noting: make(chan struct{}, 1)}
 	var end context.CancelFunc
 	s.Ctx, end = context.WithCancel(context.Background())
 	s.noting <- struct{}{} // somebody whose disk hangs
 	said := make(chan error, 1)
-	go func() { said <- s.note() }()
+	go func() { said <- s.Note() }()
 	end()
 	select {
 	case err := <-said:
