@@ -138,7 +138,7 @@ func (m *Machine) CheckRequest(r *Request) error {
 		return fmt.Errorf("checking request: %w", notServing(err))
 	}
 	h := m.header.Load()
-	if e := h.core.route(r); e != nil {
+	if e := h.core.route(r); e != nil && !h.core.straddles(r, e) {
 		return e
 	}
 	if r.Session != 0 && r.Seq == 0 {

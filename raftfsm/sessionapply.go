@@ -12,6 +12,9 @@ import (
 func (m *Machine) applyRequest(r *Request, rev base.Revision, out *Result) error {
 	out.Token = m.token(m.core.sequence, m.core.barrier)
 	if out.Err = m.core.route(r); out.Err != nil {
+		if m.core.straddles(r, out.Err) {
+			m.answerStraddling(r, rev, out)
+		}
 		return nil
 	}
 	if r.Session == 0 {
@@ -19,12 +22,16 @@ func (m *Machine) applyRequest(r *Request, rev base.Revision, out *Result) error
 		m.answer(out, &d)
 		return err
 	}
-	s := m.sessions.byID[r.Session]
+	var s *session
+	if rows := m.sessions.byID[r.Session]; len(rows) > 0 {
+		if s = rows[0]; s.rng != m.core.rng {
+			return m.applyOverRows(r, rev, out)
+		}
+	}
 	var rec *record
 	if s == nil {
 		if rev < m.core.forgotten {
-			out.Err = &base.Error{Cause: base.ErrSessionStale, Ordinal: -1,
-				Hint: fmt.Sprintf("the leader needs system revision %d", m.core.forgotten)}
+			out.Err = m.core.staleLeader()
 			return nil
 		}
 		// Not kept unless the request is executed.
@@ -47,15 +54,28 @@ func (m *Machine) applyRequest(r *Request, rev base.Revision, out *Result) error
 		return nil
 	}
 	if r.indivisible() {
-		out.Err = &base.Error{Cause: base.ErrConflict, Ordinal: int(rest[0].Ordinal),
-			Hint: "an atomic request was sent again under its number with other mutations"}
+		out.Err = changedAtomic(rest)
 		return nil
 	}
 	if s.bytes >= SessionBytes {
-		out.Err = &base.Error{Cause: base.ErrSessionWindow, Ordinal: -1, Hint: "raise the floor by resolving older requests"}
+		out.Err = windowFull()
 		return nil
 	}
 	return m.executeInSession(s, rec, r, rest, out)
+}
+
+func (c *core) staleLeader() *base.Error {
+	return &base.Error{Cause: base.ErrSessionStale, Ordinal: -1,
+		Hint: fmt.Sprintf("the leader needs system revision %d", c.forgotten)}
+}
+
+func changedAtomic(rest []Mutation) *base.Error {
+	return &base.Error{Cause: base.ErrConflict, Ordinal: int(rest[0].Ordinal),
+		Hint: "an atomic request was sent again under its number with other mutations"}
+}
+
+func windowFull() *base.Error {
+	return &base.Error{Cause: base.ErrSessionWindow, Ordinal: -1, Hint: "raise the floor by resolving older requests"}
 }
 
 // executeInSession executes ms and records their fate under the request's
@@ -68,7 +88,7 @@ func (m *Machine) executeInSession(s *session, rec *record, r *Request, ms []Mut
 	d.ordinals = ordinalsOf(ms)
 	if m.sessions.byID[s.id] == nil {
 		failpoint.Hit("raftfsm.session.create")
-		m.sessions.byID[s.id] = s
+		m.sessions.byID[s.id] = sessionRows{s}
 	}
 	m.sessions.touch(s)
 	s.remember(r.Seq, rec, d)

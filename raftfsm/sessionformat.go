@@ -115,13 +115,14 @@ func (t *sessionTable) load(key, value []byte, shard keygroup.Range) error {
 			Hi: keygroup.Group(binary.BigEndian.Uint32(key[13:])),
 		},
 	}
-	if s.rng != shard || t.byID[s.id] != nil {
+	rows := t.byID[s.id] // keys ascend by range
+	if s.rng.Empty() || !shard.ContainsRange(s.rng) || len(rows) > 0 && rows[len(rows)-1].rng.Hi > s.rng.Lo {
 		return fmt.Errorf("session %x has range %s in a shard of %s: %w", uint64(s.id), s.rng, shard, base.ErrFormatVersion)
 	}
 	if err := s.parse(value); err != nil {
 		return fmt.Errorf("reading session %x: %w", uint64(s.id), err)
 	}
-	t.byID[s.id] = s
+	t.byID[s.id] = append(rows, s)
 	return nil
 }
 

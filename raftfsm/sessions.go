@@ -47,18 +47,20 @@ type session struct {
 	records []record // ascending by seq, all >= floor and <= last
 	bytes   int      // sum of the records' sizes
 	dirty   bool
+	gone    bool // no longer in the table
 }
 
 // sessionTable holds the sessions of a shard and which of them changed since
-// the last batch. Ranges are not cut in this version: a session has one.
+// the last batch. A session has one row with the shard's range, except after a
+// merge (sessionrows.go).
 type sessionTable struct {
-	byID    map[base.SessionID]*session
+	byID    map[base.SessionID]sessionRows
 	changed []*session
 	removed []*session
 }
 
 func newSessionTable() sessionTable {
-	return sessionTable{byID: make(map[base.SessionID]*session)}
+	return sessionTable{byID: make(map[base.SessionID]sessionRows)}
 }
 
 func (t *sessionTable) touch(s *session) {
@@ -68,16 +70,8 @@ func (t *sessionTable) touch(s *session) {
 	}
 }
 
-// forget removes a session. It says whether the session was there.
-func (t *sessionTable) forget(id base.SessionID) bool {
-	s := t.byID[id]
-	if s == nil {
-		return false
-	}
-	delete(t.byID, id)
-	t.removed = append(t.removed, s)
-	return true
-}
+// forget removes a session.
+func (t *sessionTable) forget(id base.SessionID) { t.replace(id, nil) }
 
 // flush hands out every change since the last call: removals first, so that a
 // session that was removed and came back in one batch stays.
@@ -87,7 +81,7 @@ func (t *sessionTable) flush(remove, put func(*session)) {
 	}
 	for _, s := range t.changed {
 		s.dirty = false
-		if t.byID[s.id] == s {
+		if !s.gone {
 			put(s)
 		}
 	}
