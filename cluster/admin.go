@@ -228,7 +228,7 @@ func (r *replica) hashAt(ctx context.Context, q shardRequest) (*ReplicaHash, err
 			return nil, lerr
 		}
 		if lerr == nil {
-			if _, err := r.command(ctx, raftfsm.AppendHashMark(nil, mark)); err != nil {
+			if _, err := r.Command(ctx, raftfsm.AppendHashMark(nil, mark)); err != nil {
 				return nil, err
 			}
 		} else if werr := r.waitMark(ctx, mark); werr != nil {
@@ -237,7 +237,7 @@ func (r *replica) hashAt(ctx context.Context, q shardRequest) (*ReplicaHash, err
 		report, err = r.machine.HashAt(ctx, mark)
 	}
 	if err != nil {
-		return nil, r.suspect(err)
+		return nil, r.Suspect(err)
 	}
 	content, ops := report.Sum()
 	return &ReplicaHash{Node: r.node.opts.NodeID, Index: report.Index, ClockMs: report.ClockMs, Content: content, Ops: ops}, nil
@@ -342,7 +342,7 @@ func (n *Node) serveFile(_ context.Context, _ base.NodeID, name string) (io.Read
 	f, err := root.Open(parts[3])
 	if errors.Is(err, fs.ErrNotExist) {
 		// The snapshot itself is there, or was a moment ago.
-		_ = r.suspect(fmt.Errorf("%s of snapshot %s is missing: %w", parts[3], filepath.Base(dir), base.ErrCorrupt))
+		_ = r.Suspect(fmt.Errorf("%s of snapshot %s is missing: %w", parts[3], filepath.Base(dir), base.ErrCorrupt))
 	}
 	if err != nil {
 		return nil, 0, fmt.Errorf("opening %s: %w: %w", parts[3], base.ErrNotFound, err)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/keelstate/keelstate/broadcast"
 	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/backup"
 	"github.com/keelstate/keelstate/cluster/internal/system"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/snapshot"
@@ -43,7 +44,7 @@ type CheckpointVerification = snapshot.Verification
 func (n *Node) objects() (*system.System, error) {
 	s, err := n.founded()
 	if err == nil && n.opts.Objects == nil {
-		err = errNoObjectStore()
+		err = backup.ErrNoObjectStore()
 	}
 	return s, err
 }
@@ -51,21 +52,13 @@ func (n *Node) objects() (*system.System, error) {
 func (n *Node) checkpointInfo(v *meta.View, c *meta.Checkpoint, shards bool) CheckpointInfo {
 	info := CheckpointInfo{Checkpoint: *c}
 	if c.Phase == meta.CheckpointCompleted && n.opts.ObjectsURI != "" {
-		key := checkpointKey(v, c)
+		key := backup.CheckpointKey(v, c)
 		info.URI = strings.TrimSuffix(n.opts.ObjectsURI, "/") + "/" + key[:strings.LastIndexByte(key, '/')]
 	}
 	if shards {
 		info.Shards, info.Positions = v.CheckpointShards(c.Number), v.Positions(c.Number)
 	}
 	return info
-}
-
-// checkpointKey is that of the `_metadata` of a checkpoint or savepoint.
-func checkpointKey(v *meta.View, c *meta.Checkpoint) string {
-	if c.Savepoint {
-		return snapshot.SavepointKey(v.Cluster().ID, c.Number)
-	}
-	return snapshot.MetadataKey(v.Cluster().ID, c.Number)
 }
 
 // CreateCheckpoint starts a checkpoint, once none runs, and calls fn at once and
@@ -86,7 +79,7 @@ func (n *Node) createCheckpoint(ctx context.Context, savepoint bool, fn func(*Ch
 	if err != nil {
 		return err
 	}
-	number, err := n.startCheckpoint(ctx, s, savepoint)
+	number, err := n.backup.StartCheckpoint(ctx, s, savepoint)
 	if err != nil {
 		return err
 	}
@@ -128,47 +121,6 @@ func (c *CheckpointInfo) revision() base.Revision {
 		newest = max(newest, s.Revision)
 	}
 	return newest
-}
-
-// startCheckpoint announces a checkpoint; one that runs is waited for, because it
-// may lack what was acknowledged since.
-func (n *Node) startCheckpoint(ctx context.Context, s *system.System, savepoint bool) (number uint64, err error) {
-	for {
-		changed, running := n.changes.wait(), false
-		_, err := s.Update(ctx, func(v *meta.View) (broadcast.Txn, error) {
-			running = v.RunningCheckpoint() != nil
-			if v.Cluster() == nil || len(v.Shards()) == 0 {
-				return broadcast.Txn{}, base.ErrNotReady
-			}
-			spec := n.checkpointSpec(v, false)
-			spec.Savepoint = savepoint
-			txn, c, err := meta.StartCheckpointTxn(v, n.wallMs(), spec)
-			if err == nil {
-				number = c.Number
-			}
-			return txn, err
-		})
-		if err == nil {
-			return number, nil
-		}
-		v, verr := n.metaView()
-		if verr == nil && v.RunningRollback() != nil {
-			return 0, fmt.Errorf("starting a checkpoint: %w", err)
-		}
-		if !errors.Is(err, base.ErrConflict) || verr != nil || v.RunningCheckpoint() == nil {
-			if errors.Is(err, base.ErrConflict) && running && verr == nil {
-				continue // the one that ran has ended meanwhile
-			}
-			return 0, fmt.Errorf("starting a checkpoint: %w", err)
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return 0, fmt.Errorf("waiting for the end of checkpoint %d: %w: %w", v.RunningCheckpoint().Number, base.ErrNotReady, ctx.Err())
-		case <-n.ctx.Done():
-			return 0, base.ErrShuttingDown
-		}
-	}
 }
 
 // Checkpoints lists the checkpoints that are kept.
@@ -238,7 +190,7 @@ func (n *Node) VerifyCheckpoint(ctx context.Context, number uint64, quick bool, 
 		return nil, &base.Error{Cause: base.ErrConflict, Field: "number", Ordinal: -1,
 			Hint: fmt.Sprintf("checkpoint %d is %s; only completed ones can be verified", number, c.Phase)}
 	}
-	found, err := snapshot.VerifyCheckpoint(ctx, n.opts.Objects, checkpointKey(v, c),
+	found, err := snapshot.VerifyCheckpoint(ctx, n.opts.Objects, backup.CheckpointKey(v, c),
 		snapshot.VerifyOptions{Full: !quick, Progress: progress})
 	if found != nil && len(found.Bad) > 0 && errors.Is(err, base.ErrCorrupt) {
 		return found, nil

@@ -116,7 +116,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	ch <- prometheus.MustNewConstMetric(diskFreeDesc, prometheus.GaugeValue, float64(c.node.disk.free.Load()))
 	ch <- prometheus.MustNewConstMetric(pendingDesc, prometheus.GaugeValue, c.node.log.OldestPendingSync().Seconds())
 	c.node.collectCheckpoints(ch)
-	for group, due := range c.node.fetches.due() {
+	for group, due := range c.node.backup.FetchesDue() {
 		ch <- prometheus.MustNewConstMetric(fetchDueDesc, prometheus.GaugeValue, float64(due), group.String())
 	}
 	for i := range st.Groups {

@@ -110,13 +110,13 @@ func (n *Node) collectChangelogs(ch chan<- prometheus.Metric, v *meta.View, last
 	replicas := slices.Collect(maps.Values(n.mu.replicas))
 	n.mu.Unlock()
 	for _, r := range replicas {
-		l, s := r.changelog.get(), v.CheckpointShard(last.Number, r.ID)
-		if l == nil || r.Raft == nil || s == nil || s.Uploader != n.opts.NodeID {
+		l, ok := r.backup.Changelog()
+		s := v.CheckpointShard(last.Number, r.ID)
+		if !ok || r.Raft == nil || s == nil || s.Uploader != n.opts.NodeID {
 			continue
 		}
-		entries, bytes := r.changelogLag(l)
 		for _, g := range changelogGauges {
-			ch <- prometheus.MustNewConstMetric(g.desc, prometheus.GaugeValue, g.value(entries, bytes), r.ID.String())
+			ch <- prometheus.MustNewConstMetric(g.desc, prometheus.GaugeValue, g.value(l.LagEntries, l.LagBytes), r.ID.String())
 		}
 	}
 }

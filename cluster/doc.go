@@ -21,7 +21,7 @@
 //	CL3  No read is served in a term before the state machine has applied that
 //	     term's TermStart command.
 //	CL4  Every failed write says not applied, applied or unknown (W8); what is
-//	     not listed in classify is unknown.
+//	     not listed in raftgroup.Classify is unknown.
 //	CL5  A replica whose log, vote or store may have been lost never acts again
 //	     under its replica id: it is muted, removed by a committed configuration
 //	     change and added again under a higher generation (R3).

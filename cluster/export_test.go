@@ -45,7 +45,7 @@ func (n *Node) ProposeAs(g base.GroupID, revision base.Revision, req *raftfsm.Re
 	if err != nil {
 		return raftfsm.Result{}, err
 	}
-	out, err := r.command(r.Ctx, raftfsm.AppendWrite(nil, r.machine.Header().ClockMs, revision, encoded))
+	out, err := r.Command(r.Ctx, raftfsm.AppendWrite(nil, r.machine.Header().ClockMs, revision, encoded))
 	if err != nil {
 		return raftfsm.Result{}, err
 	}
@@ -160,7 +160,7 @@ func (n *Node) CutShardLog(ctx context.Context, g base.GroupID) error {
 	n.mu.Lock()
 	r := n.mu.replicas[g]
 	n.mu.Unlock()
-	return r.cutLogOnce(ctx)
+	return r.backup.CutLogOnce(ctx)
 }
 
 // CompactSystem takes a snapshot of this node's copy of the metadata and cuts the
@@ -280,12 +280,11 @@ func (n *Node) ChangelogAhead(g base.GroupID) (segments int, lag int64, ok bool)
 	if r == nil || err != nil {
 		return 0, 0, false
 	}
-	l := r.changelog.get()
-	if l == nil || l.attempt == 0 || v.LogAttempt(g, n.opts.NodeID) != l.attempt {
+	l, ok := r.backup.Changelog()
+	if !ok || l.Attempt == 0 || v.LogAttempt(g, n.opts.NodeID) != l.Attempt {
 		return 0, 0, false
 	}
-	_, lag = r.changelogLag(l)
-	return len(l.ahead), lag, true
+	return l.Ahead, l.LagBytes, true
 }
 
 // DroppedStates is how many states this node's replica of a shard has dropped.
@@ -306,8 +305,8 @@ func (n *Node) ProposingRollback(g base.GroupID) (release func(), err error) {
 	if err != nil {
 		return nil, err
 	}
-	r.rollback.members.Lock()
-	return r.rollback.members.Unlock, nil
+	r.backup.MembersLock().Lock()
+	return r.backup.MembersLock().Unlock, nil
 }
 
 // GrowLogTail has an isolated leader append entries that it cannot commit.

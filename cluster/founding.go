@@ -11,6 +11,7 @@ import (
 
 	"github.com/keelstate/keelstate/broadcast"
 	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/backup"
 	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
 	"github.com/keelstate/keelstate/cluster/internal/system"
 	"github.com/keelstate/keelstate/internal/base"
@@ -39,7 +40,7 @@ func (n *Node) leadSystem(s *system.System, v *meta.View) {
 	warn("changing the system group's members", s.ReconcileMembers(s.WantedMembers(v), nil))
 	warn("ending sessions", n.expireSessions(ctx, s))
 	warn("purging dropped states", n.purgeDropped(ctx, s, v))
-	warn("deleting the claimed checkpoint", n.deleteClaimed(v))
+	warn("deleting the claimed checkpoint", n.backup.DeleteClaimed(v))
 }
 
 // expireSessions advances the system clock while sessions live, and ends those
@@ -130,19 +131,19 @@ func (n *Node) place(ctx context.Context, s *system.System, op *meta.Operation, 
 	var from *snapshot.Checkpoint
 	if spec.Restore != nil {
 		var err error
-		from, err = n.restoredFrom(ctx, spec.Restore)
+		from, err = n.backup.RestoredFrom(ctx, spec.Restore)
 		if v, verr := s.View(); err == nil && verr == nil {
 			err = v.RequireVersion(int(from.FormatVersion), "this checkpoint")
 		}
 		if err != nil {
-			n.restores.note(base.SystemGroup, err, err.Error())
+			n.backup.NoteMetadataFailure(err)
 			return errors.Join(err, n.advance(n.ctx, s, op, op.Phase, err.Error()))
 		}
-		n.restores.note(base.SystemGroup, nil, "")
+		n.backup.NoteMetadataFailure(nil)
 		if err := s.StageNonKeyed(ctx, from, op.ID, spec.Restore.Incarnation); err != nil {
 			return err
 		}
-		if err := n.restoreStates(ctx, s, from); err != nil {
+		if err := n.backup.RestoreStates(ctx, s, from); err != nil {
 			return err
 		}
 	}
@@ -185,7 +186,7 @@ func firstShards(first base.GroupID, nodes []meta.Node, spec meta.FoundingSpec, 
 	shards := newShards(ids, plan, spec)
 	for i := range shards {
 		if from != nil {
-			shards[i].Seed = seedOf(from, &shards[i], spec)
+			shards[i].Seed = backup.SeedOf(from, &shards[i], spec)
 		}
 	}
 	return shards, nil

@@ -145,21 +145,23 @@ func (g *groupMetrics) refused(err error) {
 	g.m.refusals.WithLabelValues(g.label, string(base.SentinelOf(err).Reason)).Inc()
 }
 
-func (g *groupMetrics) upload(what string) { g.m.uploads.WithLabelValues(g.label, what).Inc() }
+func (g *groupMetrics) Upload(what string) { g.m.uploads.WithLabelValues(g.label, what).Inc() }
 
-func (g *groupMetrics) materialised() { g.m.materialisations.WithLabelValues(g.label).Inc() }
+func (g *groupMetrics) Materialised() { g.m.materialisations.WithLabelValues(g.label).Inc() }
 
-func (g *groupMetrics) changelog(bytes int64, segments int) {
+func (g *groupMetrics) Changelog(bytes int64, segments int) {
 	g.m.changelogBytes.WithLabelValues(g.label).Add(float64(bytes))
 	g.m.changelogSegments.WithLabelValues(g.label).Add(float64(segments))
 }
 
-func (g *groupMetrics) fetchedFrom(source string) prometheus.Counter {
+func (g *groupMetrics) FetchedFrom(source string) prometheus.Counter {
 	return g.m.fetched.WithLabelValues(g.label, source)
 }
 
-func (g *groupMetrics) ahead(what string) {
+func (g *groupMetrics) Ahead(what string) {
 	g.m.changelogAhead.WithLabelValues(g.label, what).Inc()
 }
 
 func (g *groupMetrics) snapshot(what string) { g.m.snapshots.WithLabelValues(g.label, what).Inc() }
+
+func (g *groupMetrics) Barrier(pause time.Duration) { g.barrierSeconds.Observe(pause.Seconds()) }

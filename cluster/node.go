@@ -13,13 +13,13 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/keelstate/keelstate/cluster/internal/backup"
 	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
 	"github.com/keelstate/keelstate/cluster/internal/system"
 	"github.com/keelstate/keelstate/cluster/raftlog"
 	"github.com/keelstate/keelstate/cluster/transport"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/vfs"
-	"github.com/keelstate/keelstate/snapshot"
 )
 
 // Node is one server of a cluster. Make it with New, then Start; Close it when
@@ -49,17 +49,9 @@ type Node struct {
 	// opening holds a token per replica that is being opened or ended.
 	opening chan struct{}
 
-	disk    diskWatch
-	uploads uploads
-	ahead   aheadStore
-	// preparing holds a token per replica that is being prepared for a rollback.
-	preparing chan struct{}
+	disk      diskWatch
+	backup    *backup.Manager
 	restores  restorePlans
-	fetches   fetchTable
-	claim     claim
-	// restoring is the checkpoint that the cluster is being founded with, once it
-	// was read.
-	restoring atomic.Pointer[snapshot.Checkpoint]
 	addresses addressBook
 	leaders   leaderTable
 	remover   *remover
@@ -95,14 +87,12 @@ func New(o Options) (*Node, error) {
 	n.disk.node = n
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.opening = make(chan struct{}, maxOpening())
-	n.preparing = make(chan struct{}, maxPreparing)
 	n.mu.replicas = map[base.GroupID]*replica{}
 	n.mu.reconciling = map[base.GroupID]bool{}
 	n.mu.rejoins = map[base.NodeID]uint64{}
 	n.changes.init()
 	n.leaders.init()
-	n.uploads.init()
-	n.ahead.init()
+	n.backup = n.newBackup()
 	ok := false
 	defer func() {
 		if !ok {
@@ -184,7 +174,7 @@ func (n *Node) Start() error {
 	n.spawn(n.disk.run)
 	n.spawn(func() { n.remover.run(n.ctx) })
 	n.spawn(n.scrubLoop)
-	n.spawn(n.checkpointLoop)
+	n.spawn(n.backup.CheckpointLoop)
 	return nil
 }
 

@@ -9,6 +9,29 @@ import (
 	"github.com/keelstate/keelstate/internal/base"
 )
 
+// The node-level calls between nodes. The numbers are part of the protocol
+// between nodes (docs/formats/node-calls.md); method 1 is the only one that an
+// unfounded node serves.
+const (
+	methodAdmission     = transport.MethodAdmission
+	methodSystemPropose = system.MethodPropose
+	methodSystemIndex   = system.MethodIndex
+	methodStatus        = uint8(4)
+	methodHash          = uint8(5)
+	methodTransfer      = uint8(6)
+	methodSnapshot      = uint8(7)
+	methodCompact       = uint8(8)
+	methodLeaders       = uint8(9)
+	methodRejoin        = uint8(10)
+	methodHello         = uint8(12)
+	methodScrub         = uint8(13)
+	methodProgress      = uint8(14)
+	methodIntroduce     = transport.MethodIntroduce
+	methodLockVersion   = uint8(16)
+	methodNonKeyed      = system.MethodNonKeyed
+	methodExpiry        = uint8(18)
+)
+
 // answerPoll answers the term polls of other nodes from memory.
 func (n *Node) answerPoll(groups []base.GroupID) []transport.TermAnswer {
 	clock := n.opts.WallClock().UnixNano()
@@ -45,29 +68,6 @@ func (n *Node) groupForPoll(id base.GroupID) *raftgroup.Group {
 	}
 	return nil
 }
-
-// The node-level calls between nodes. The numbers are part of the protocol
-// between nodes (docs/formats/node-calls.md); method 1 is the only one that an
-// unfounded node serves.
-const (
-	methodAdmission     = transport.MethodAdmission
-	methodSystemPropose = system.MethodPropose
-	methodSystemIndex   = system.MethodIndex
-	methodStatus        = uint8(4)
-	methodHash          = uint8(5)
-	methodTransfer      = uint8(6)
-	methodSnapshot      = uint8(7)
-	methodCompact       = uint8(8)
-	methodLeaders       = uint8(9)
-	methodRejoin        = uint8(10)
-	methodHello         = uint8(12)
-	methodScrub         = uint8(13)
-	methodProgress      = uint8(14)
-	methodIntroduce     = transport.MethodIntroduce
-	methodLockVersion   = uint8(16)
-	methodNonKeyed      = system.MethodNonKeyed
-	methodExpiry        = uint8(18)
-)
 
 func (n *Node) openTransport() error {
 	id := n.mu.identity

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/backup"
 	"github.com/keelstate/keelstate/cluster/internal/system"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/nonkeyed"
@@ -55,11 +56,11 @@ func (n *Node) tendNonKeyed(s *system.System) error {
 		return nil
 	}
 	if n.opts.Objects == nil {
-		return errNoObjectStore()
+		return backup.ErrNoObjectStore()
 	}
-	ctx, cancel := context.WithTimeout(n.ctx, storeTimeout)
+	ctx, cancel := context.WithTimeout(n.ctx, backup.StoreTimeout)
 	defer cancel()
-	c, _, err := snapshot.ReadCheckpoint(ctx, n.opts.Objects, checkpointKey(v, v.Checkpoint(r.Checkpoint)), r.MetadataSHA256)
+	c, _, err := snapshot.ReadCheckpoint(ctx, n.opts.Objects, backup.CheckpointKey(v, v.Checkpoint(r.Checkpoint)), r.MetadataSHA256)
 	if err != nil {
 		return err
 	}

@@ -4,15 +4,12 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"io"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/backup"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/snapshot"
 )
@@ -23,116 +20,9 @@ import (
 // metadata: every step would be an entry of the system group's log, and nobody
 // decides anything by it.
 
-// The sources of bytes, as the metric of fetched bytes names them.
-const (
-	fromStore = "store" // the object store
-	fromPeer  = "peer"  // another replica
-	fromDisk  = "disk"  // they were here already, and were compared
-)
-
 // progressPatience bounds how long the nodes are waited for that are asked how far
 // they are: what they do not say is missing from the figures, and nothing else.
 const progressPatience = 300 * time.Millisecond
-
-// fetchTable are the fetches of a node's replicas: those for an operation that has
-// not ended, and those of snapshots that run.
-type fetchTable struct {
-	mu sync.Mutex
-	of map[fetchKey]*fetching
-}
-
-// fetchKey has operation 0 for a snapshot that comes from the leader.
-type fetchKey struct {
-	group     base.GroupID
-	operation uint64
-}
-
-// fetching is how far one is, in bytes; here may come from an earlier attempt.
-type fetching struct {
-	due, here atomic.Int64
-	disk      prometheus.Counter
-}
-
-// begin notes an attempt that has to bring due bytes here, in place of an earlier one.
-func (t *fetchTable) begin(k fetchKey, due int64, m *groupMetrics) *fetching {
-	f := &fetching{disk: m.fetchedFrom(fromDisk)}
-	f.due.Store(due)
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.of == nil {
-		t.of = map[fetchKey]*fetching{}
-	}
-	t.of[k] = f
-	return f
-}
-
-func (t *fetchTable) remove(gone func(fetchKey) bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for k := range t.of {
-		if gone(k) {
-			delete(t.of, k)
-		}
-	}
-}
-
-// forgetEnded forgets the fetches for operations that have ended.
-func (t *fetchTable) forgetEnded(v *meta.View) {
-	t.remove(func(k fetchKey) bool {
-		o := v.Operation(k.operation)
-		return k.operation != 0 && k.operation < v.NextOperationID() && (o == nil || o.Finished())
-	})
-}
-
-// due is how many bytes are to come, by shard.
-func (t *fetchTable) due() map[base.GroupID]int64 {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	out := make(map[base.GroupID]int64, len(t.of))
-	for k, f := range t.of {
-		out[k.group] += max(f.due.Load()-f.here.Load(), 0)
-	}
-	return out
-}
-
-// note is the Progress of a Fetch; fetched bytes are counted where they come from.
-func (f *fetching) note(n int64, fetched bool) {
-	f.here.Add(n)
-	if !fetched {
-		f.disk.Add(float64(n))
-	}
-}
-
-// countedSource counts the bytes that a source gives.
-type countedSource struct {
-	snapshot.Source
-	bytes prometheus.Counter
-}
-
-// Open implements snapshot.Source.
-func (s countedSource) Open(ctx context.Context, name string, offset int64) (io.ReadCloser, error) {
-	rc, err := s.Source.Open(ctx, name, offset)
-	if err != nil {
-		return nil, err
-	}
-	return countedBody{rc, s.bytes}, nil
-}
-
-type countedBody struct {
-	io.ReadCloser
-	bytes prometheus.Counter
-}
-
-func (b countedBody) Read(p []byte) (int, error) {
-	n, err := b.ReadCloser.Read(p)
-	b.bytes.Add(float64(n))
-	return n, err
-}
-
-// storeSource gives the files of a manifest from the object store.
-func (r *replica) storeSource(m *snapshot.Manifest) snapshot.Source {
-	return countedSource{snapshot.StoreSource(r.node.opts.Objects, m), r.metrics.fetchedFrom(fromStore)}
-}
 
 // ShardFetch is how far the replicas of a shard are with the files that an operation
 // has them bring beside what they have, in bytes of all of them together.
@@ -180,21 +70,17 @@ func (n *Node) ownProgress(operation uint64) []replicaProgress {
 		}
 		return of[g]
 	}
-	n.fetches.mu.Lock()
-	for k, f := range n.fetches.of {
-		if k.operation == operation {
-			p := at(k.group)
-			p.Due, p.Here = f.due.Load(), f.here.Load()
-		}
-	}
-	n.fetches.mu.Unlock()
+	n.backup.Fetches(operation, func(g base.GroupID, due, here int64) {
+		p := at(g)
+		p.Due, p.Here = due, here
+	})
 	if v, err := n.metaView(); err == nil && v.RestoreUnderWay() != nil {
 		if op, _, err := v.FoundingOperation(); err == nil && op.ID == operation {
 			for _, r := range n.runningReplicas() {
 				at(r.ID).Whole = true // what it is made of is behind it
 			}
-			n.restores.stuck(func(g base.GroupID, f *failedSeed) {
-				at(g).Stuck = &StuckRestore{Group: g, Node: n.opts.NodeID, Fault: f.fault, Detail: f.text, Age: time.Since(f.at)}
+			n.backup.Stuck(func(g base.GroupID, fault snapshot.Fault, detail string, seen time.Time) {
+				at(g).Stuck = &StuckRestore{Group: g, Node: n.opts.NodeID, Fault: fault, Detail: detail, Age: time.Since(seen)}
 			})
 		}
 	}
@@ -289,14 +175,14 @@ func rollbackFetches(v *meta.View, r *meta.Rollback, heard heardProgress) []Shar
 func (n *Node) restoreFetches(ctx context.Context, v *meta.View, from *meta.FoundingRestore, heard heardProgress) []ShardFetch {
 	ctx, cancel := context.WithTimeout(ctx, progressPatience)
 	defer cancel()
-	c, err := n.restoredFrom(ctx, from)
+	c, err := n.backup.RestoredFrom(ctx, from)
 	if err != nil {
 		c = &snapshot.Checkpoint{} // what the nodes say is all that is known
 	}
 	var out []ShardFetch
 	for _, rec := range v.Shards() {
 		var all int64
-		for _, s := range sourcesOf(c, rangeOf(rec)) {
+		for _, s := range backup.SourcesOf(c, backup.RangeOf(rec)) {
 			all += s.FullBytes
 		}
 		f := ShardFetch{Group: rec.ID}

@@ -47,7 +47,7 @@ func (n *Node) reconcile(v *meta.View) {
 		n.logger.Warn("keeping peer addresses", "error", err)
 	}
 	if !founding(v) {
-		n.restoring.Store(nil)
+		n.backup.EndRestore()
 	}
 	if !founding(v) && n.Identity().Founding != nil {
 		if err := n.changeIdentity(func(id *Identity) { id.Founding = nil }); err != nil {
@@ -251,7 +251,7 @@ func (r *replica) check(v *meta.View) {
 	if r.machine.Header().Undropped > 0 {
 		// The space of dropped states is given back once their drop is durable.
 		r.purging = purgeRounds
-		if err := r.flush(); err != nil {
+		if err := r.Flush(); err != nil {
 			r.Logger.Warn("flushing for dropped states", "error", err)
 		}
 	}
@@ -285,7 +285,7 @@ func (r *replica) check(v *meta.View) {
 	if r.purging > 0 {
 		// An idle shard needs an entry for it, on every replica.
 		r.purging--
-		if _, err := r.command(r.Ctx, raftfsm.AppendTick(nil, o.Clock.NowMs())); err != nil {
+		if _, err := r.Command(r.Ctx, raftfsm.AppendTick(nil, o.Clock.NowMs())); err != nil {
 			r.Logger.Debug("purging dropped states", "error", err)
 		}
 	}
@@ -303,10 +303,10 @@ func (r *replica) check(v *meta.View) {
 // being rolled back: who is prepared then is to stay. It does not wait for a rollback
 // that is being proposed, which needs a quorum: the next look comes.
 func (r *replica) changeMembers(rec *meta.Shard, polled map[raft.ServerID]transport.TermAnswer) error {
-	if !r.rollback.members.TryLock() {
+	if !r.backup.MembersLock().TryLock() {
 		return nil
 	}
-	defer r.rollback.members.Unlock()
+	defer r.backup.MembersLock().Unlock()
 	if r.machine.Header().Fence != 0 {
 		return nil
 	}
@@ -340,7 +340,7 @@ func (r *replica) snapshotIfLarge() error {
 // takeSnapshot takes a Raft snapshot and cuts the log behind it, keeping about
 // keep bytes. It returns the engine index that is safe on disk.
 func (r *replica) takeSnapshot(ctx context.Context, keep uint64) (uint64, error) {
-	if err := r.flush(); err != nil {
+	if err := r.Flush(); err != nil {
 		return 0, err
 	}
 	rc := r.Reloadable(r.Log, keep)
@@ -361,7 +361,7 @@ func (r *replica) takeSnapshot(ctx context.Context, keep uint64) (uint64, error)
 	return r.machine.DurableIndex()
 }
 
-func (r *replica) flush() error {
+func (r *replica) Flush() error {
 	store, release, err := r.machine.Store()
 	if err != nil {
 		return err
@@ -426,7 +426,7 @@ func (r *replica) forget(v *meta.View) error {
 	for i, e := range ended {
 		ids[i] = e.ID
 	}
-	_, err := r.command(r.Ctx, raftfsm.AppendForget(nil, ended[len(ended)-1].Revision, ids))
+	_, err := r.Command(r.Ctx, raftfsm.AppendForget(nil, ended[len(ended)-1].Revision, ids))
 	return err
 }
 
@@ -454,7 +454,7 @@ func (r *replica) forgetDead() error {
 			gone = append(gone, id)
 		}
 	}
-	_, err = r.command(r.Ctx, raftfsm.AppendForget(nil, v.Revision(), gone))
+	_, err = r.Command(r.Ctx, raftfsm.AppendForget(nil, v.Revision(), gone))
 	return err
 }
 
@@ -470,7 +470,7 @@ func (r *replica) drop(v *meta.View) error {
 	if len(ids) == 0 {
 		return nil
 	}
-	_, err := r.command(r.Ctx, raftfsm.AppendDrop(nil, ids))
+	_, err := r.Command(r.Ctx, raftfsm.AppendDrop(nil, ids))
 	return err
 }
 

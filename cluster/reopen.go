@@ -3,13 +3,10 @@ package cluster
 import (
 	"errors"
 	"fmt"
-	"path/filepath"
 
 	"github.com/keelstate/keelstate/cluster/internal/datadir"
-	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/failpoint"
-	"github.com/keelstate/keelstate/raftfsm"
 	"github.com/keelstate/keelstate/snapshot"
 )
 
@@ -50,16 +47,6 @@ func (r *replica) endStale() error {
 	return nil
 }
 
-// holds says whether a snapshot's store has what its manifest promises: one that
-// has less would lose what the log in front of it no longer has.
-func holds(store engine.Store, m *snapshot.Manifest) error {
-	index, err := raftfsm.AppliedIn(store)
-	if err == nil && index != m.Index {
-		err = fmt.Errorf("the files hold index %d, the manifest says %d: %w", index, m.Index, base.ErrCorrupt)
-	}
-	return err
-}
-
 // startAnew gives a replica whose store cannot be opened an empty one, and returns
 // its name; cause is why. It does so only if the newest snapshot, whole to its last
 // byte, and the log behind it have all that the store had: the restart rules then
@@ -91,7 +78,7 @@ func (r *replica) startAnew(cause error) (string, error) {
 	if first > index+1 {
 		return lacks(fmt.Errorf("the log starts at %d, the newest snapshot ends at %d: %w", first, index, base.ErrDamaged))
 	}
-	name, err := r.nextStore()
+	name, err := r.NextStore()
 	if err != nil {
 		return "", err
 	}
@@ -99,17 +86,17 @@ func (r *replica) startAnew(cause error) (string, error) {
 		"cause", cause, "snapshot", index, "logFrom", first, "store", name)
 	r.node.metrics.rebuilt.WithLabelValues(r.ID.String()).Inc()
 	failpoint.Hit("cluster.anew.before-current")
-	if err := datadir.WriteFileDurably(filepath.Join(r.dir, currentFile), []byte(name+"\n")); err != nil {
+	if err := r.SetCurrentStore(name); err != nil {
 		return "", errors.Join(err, cause)
 	}
 	failpoint.Hit("cluster.anew.after-current")
 	return name, nil
 }
 
-// nextStore is the name of the store that is made next beside the live one, by a
+// NextStore is the name of the store that is made next beside the live one, by a
 // snapshot, a rollback, or anew: one that no store of the replica has. What a crash
 // leaves of it goes when the replica is opened (removeOldStores).
-func (r *replica) nextStore() (string, error) {
+func (r *replica) NextStore() (string, error) {
 	names, err := datadir.DirNames(r.dir)
 	if err != nil {
 		return "", fmt.Errorf("looking for stores: %w", err)

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/backup"
 	"github.com/keelstate/keelstate/cluster/internal/datadir"
 	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
 	"github.com/keelstate/keelstate/engine"
@@ -42,6 +43,7 @@ type replica struct {
 	snaps    *snapStore
 	machine  *raftfsm.Machine
 	writes   *proposer
+	backup   *backup.Shard
 	snapping atomic.Bool // one snapshot at a time, begun by us
 
 	// damage is why the replica may not act; set once (R3).
@@ -51,22 +53,9 @@ type replica struct {
 	// declaring holds one token for who proposes declarations: a lock that can be
 	// waited for within a context.
 	declaring chan struct{}
-	// passing holds one token for who proposes a barrier, as declaring does.
-	passing chan struct{}
 	// ticking holds one token for who proposes a tick for TTL.
 	ticking chan struct{}
 	cleanup cleanup
-	// passedBarrier is the newest barrier for which the uploader's part was begun,
-	// or that the store held when it was opened or installed.
-	passedBarrier atomic.Uint64
-	// telling says that the system group is being told that an upload is lost.
-	telling atomic.Bool
-	// flushWait is since when the leader waits for an uploader's flush; owned by
-	// the checkpoint loop.
-	flushWait struct {
-		attempt uint64
-		since   time.Time
-	}
 	// keptBytes is the size of the log after the last snapshot.
 	keptBytes atomic.Uint64
 	// hashedAt is when a hash mark was last used; not set: no marks.
@@ -79,11 +68,6 @@ type replica struct {
 	// balanceSince is when this leader was first seen not to be the preferred
 	// one; owned by the check loop.
 	balanceSince time.Time
-	rollback     rollbackWork
-	linked       linkedCheckpoints
-	changelog    changelog
-	// storing says that the log is being stored between two checkpoints.
-	storing atomic.Bool
 	// alone: no files of older generations are left beside this one's.
 	alone bool
 }
@@ -97,10 +81,11 @@ const (
 // starts it. A replica that is found damaged is returned with its damage set
 // and is not started.
 func (n *Node) openReplica(rec *meta.Shard, self meta.Replica) (_ *replica, err error) {
-	r := &replica{node: n, generation: self.Generation, birth: rec.Birth, declaring: make(chan struct{}, 1), passing: make(chan struct{}, 1),
+	r := &replica{node: n, generation: self.Generation, birth: rec.Birth, declaring: make(chan struct{}, 1),
 		ticking: make(chan struct{}, 1), Group: raftgroup.Group{ID: rec.ID, Replica: self.ReplicaID},
 		rng: keygroup.Range{Lo: keygroup.Group(rec.Lo), Hi: keygroup.Group(rec.Hi)},
 		dir: filepath.Join(n.opts.DataDir, "groups", fmt.Sprintf("%d", uint64(rec.ID)), fmt.Sprintf("%d", self.Generation))}
+	r.backup = n.backup.NewShard(r, backup.ShardOptions{Group: &r.Group, Dir: r.dir, Birth: r.birth, Range: r.rng, Snapping: &r.snapping, KeptBytes: &r.keptBytes})
 	existed := n.Identity().Replicas[rec.ID] >= self.Generation
 	if why := r.lost(rec.ID, existed); why != "" {
 		return r, r.markDamaged(rec.ID, self.ReplicaID, why)
@@ -131,7 +116,7 @@ func (n *Node) openReplica(rec *meta.Shard, self meta.Replica) (_ *replica, err 
 	err = datadir.MissingAsCorrupt(r.openStore())
 	if err == nil {
 		failpoint.Hit("cluster.replica.store-open")
-		err = r.seed(rec, self)
+		err = r.backup.Seed(rec, self)
 	}
 	if err == nil {
 		err = r.checkRestart()
@@ -220,7 +205,7 @@ func (r *replica) openStore() error {
 	if r.snaps, err = openSnapStore(r.dir, r.Logger, r.node.remover.remove); err != nil {
 		return err
 	}
-	name, err := r.currentStore()
+	name, err := r.CurrentStore()
 	if err == nil {
 		err = r.openMachine(name)
 	}
@@ -232,7 +217,7 @@ func (r *replica) openStore() error {
 	if err != nil {
 		return err
 	}
-	r.passedBarrier.Store(r.machine.Header().Barrier)
+	r.backup.Attach(r.machine, r.snaps, r.snaps.hashes, r.metrics)
 	return r.removeOldStores(name)
 }
 
@@ -242,16 +227,16 @@ func (r *replica) openMachine(name string) error {
 	if err != nil {
 		return fmt.Errorf("opening %s: %w", name, datadir.MissingAsCorrupt(err))
 	}
-	r.machine, err = raftfsm.Open(store, raftfsm.Options{OnFatal: r.machineFailed, OnBarrier: r.barrierPassed, OnRollback: r.rollBack})
+	r.machine, err = raftfsm.Open(store, raftfsm.Options{OnFatal: r.machineFailed, OnBarrier: r.backup.BarrierPassed, OnRollback: r.backup.RollBack})
 	if err != nil {
 		return errors.Join(err, store.Close())
 	}
 	return nil
 }
 
-// currentStore returns the directory name of the live store; a new replica
+// CurrentStore returns the directory name of the live store; a new replica
 // gets its first.
-func (r *replica) currentStore() (string, error) {
+func (r *replica) CurrentStore() (string, error) {
 	raw, err := os.ReadFile(filepath.Join(r.dir, currentFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return "store-1", datadir.WriteFileDurably(filepath.Join(r.dir, currentFile), []byte("store-1\n"))
@@ -264,6 +249,11 @@ func (r *replica) currentStore() (string, error) {
 		return "", fmt.Errorf("%s names %q: %w", currentFile, name, base.ErrCorrupt)
 	}
 	return name, nil
+}
+
+// SetCurrentStore durably makes the store of that name the live one.
+func (r *replica) SetCurrentStore(name string) error {
+	return datadir.WriteFileDurably(filepath.Join(r.dir, currentFile), []byte(name+"\n"))
 }
 
 func storeNumber(name string) (n uint64, ok bool) {
@@ -366,6 +356,9 @@ func (r *replica) machineFailed(err error) {
 	r.node.fatal(fmt.Errorf("replica %s of %s: %w", r.Replica, r.ID, err))
 }
 
+// Damaged says whether the replica was marked damaged.
+func (r *replica) Damaged() bool { return r.damage.Load() != nil }
+
 // damaged marks the running replica damaged.
 func (r *replica) damaged(err error) {
 	if merr := r.markDamaged(r.ID, r.Replica, err.Error()); merr != nil {
@@ -416,12 +409,12 @@ func (r *replica) restoreFSM(rc io.ReadCloser) error {
 // installStore builds a new store from a snapshot's files beside the live one,
 // opens it, makes it the live one by one rename, and swaps the machine to it.
 func (r *replica) installStore(manifest *snapshot.Manifest, files string) error {
-	live, err := r.currentStore()
+	live, err := r.CurrentStore()
 	if err != nil {
 		return err
 	}
 	failpoint.Hit("cluster.install.begin")
-	name, err := r.nextStore()
+	name, err := r.NextStore()
 	if err != nil {
 		return fmt.Errorf("installing snapshot: %w", err)
 	}
@@ -434,11 +427,11 @@ func (r *replica) installStore(manifest *snapshot.Manifest, files string) error 
 	if err != nil {
 		return errors.Join(fmt.Errorf("installing snapshot: opening %s: %w", name, err), os.RemoveAll(dir))
 	}
-	if err := holds(store, manifest); err != nil {
+	if err := backup.Holds(store, manifest); err != nil {
 		return errors.Join(fmt.Errorf("installing snapshot: %w", err), store.Close(), os.RemoveAll(dir))
 	}
 	failpoint.Hit("cluster.install.before-current")
-	if err := datadir.WriteFileDurably(filepath.Join(r.dir, currentFile), []byte(name+"\n")); err != nil {
+	if err := r.SetCurrentStore(name); err != nil {
 		return errors.Join(err, store.Close())
 	}
 	failpoint.Hit("cluster.install.after-current")
@@ -449,10 +442,10 @@ func (r *replica) installStore(manifest *snapshot.Manifest, files string) error 
 			r.Logger.Warn("removing the replaced store", "error", err)
 		}
 	}); err != nil {
-		back := datadir.WriteFileDurably(filepath.Join(r.dir, currentFile), []byte(live+"\n"))
+		back := r.SetCurrentStore(live)
 		return errors.Join(fmt.Errorf("installing snapshot: %w", err), back, store.Close())
 	}
-	r.passedBarrier.Store(r.machine.Header().Barrier)
+	r.backup.StoreInstalled()
 	return nil
 }
 

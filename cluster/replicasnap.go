@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/keelstate/keelstate/cluster/internal/backup"
 	"github.com/keelstate/keelstate/cluster/transport"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/failpoint"
@@ -33,7 +34,7 @@ func (r *replica) snapshotFSM() (raft.FSMSnapshot, error) {
 	if err := r.snaps.makeDirs(); err != nil {
 		return nil, err
 	}
-	dir := filepath.Join(r.snaps.incoming(), fmt.Sprintf("tmp-%d", time.Now().UnixNano()))
+	dir := filepath.Join(r.snaps.Incoming(), fmt.Sprintf("tmp-%d", time.Now().UnixNano()))
 	finish, err := store.BeginCheckpoint(dir)
 	if err != nil {
 		return nil, fmt.Errorf("taking a checkpoint of %s: %w", r.ID, err)
@@ -56,7 +57,7 @@ func (s *replicaSnapshot) Persist(sink raft.SnapshotSink) error {
 	err := s.finish()
 	var raw []byte
 	if err == nil {
-		raw, err = r.snaps.stage(r.Ctx, s.dir, manifestOf(s.header, r.node.opts.Driver.Name()))
+		raw, err = r.snaps.Stage(r.Ctx, s.dir, backup.ManifestOf(s.header, r.node.opts.Driver.Name()))
 	}
 	if err == nil {
 		err = failpoint.Err("cluster.snapshot.staged")
@@ -79,13 +80,6 @@ func (s *replicaSnapshot) Persist(sink raft.SnapshotSink) error {
 func (s *replicaSnapshot) Release() {
 	if err := s.replica.node.remover.remove(s.dir); err != nil {
 		s.replica.Logger.Warn("removing a checkpoint", "error", err)
-	}
-}
-
-func manifestOf(h *raftfsm.Header, engineName string) *snapshot.Manifest {
-	return &snapshot.Manifest{
-		Group: h.Group, Birth: h.Birth, Incarnation: h.Incarnation, Epoch: h.Epoch, Range: h.Range, M: h.M,
-		Engine: engineName, Index: h.AppliedIndex, Term: h.AppliedTerm, Sequence: h.Sequence, ClockMs: h.ClockMs,
 	}
 }
 
@@ -128,12 +122,12 @@ func (r *replica) prepareSnapshot(ctx context.Context, m transport.SnapshotMeta,
 	if _, _, files, err := r.snaps.newest(); err == nil && files != "" {
 		reuse = append(reuse, files)
 	}
-	if name, err := r.currentStore(); err == nil {
+	if name, err := r.CurrentStore(); err == nil {
 		reuse = append(reuse, filepath.Join(r.dir, name))
 	}
 	start := time.Now()
 	src := peerFiles{t: r.node.transport, node: from, group: r.ID, sum: manifestSum(raw)}
-	err = r.fetchFiles(ctx, manifest, src, r.snaps.incomingDir(raw), snapshot.FetchOptions{Parallel: 2, ReuseDirs: reuse, Hashes: r.snaps.hashes})
+	err = r.backup.FetchFiles(ctx, manifest, src, r.snaps.incomingDir(raw), snapshot.FetchOptions{Parallel: 2, ReuseDirs: reuse, Hashes: r.snaps.hashes})
 	if err != nil {
 		r.metrics.snapshot("failed")
 		return fmt.Errorf("fetching snapshot of %s from %s: %w", r.ID, from, err)

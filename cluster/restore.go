@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/backup"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/nonkeyed"
 	"github.com/keelstate/keelstate/snapshot"
@@ -21,7 +22,7 @@ import (
 // is durable. The states and the shards are those of the checkpoint: the states
 // under the same numbers, the shards over the ranges that were asked for. And the
 // first replicas of a shard are made of the checkpoint's files
-// (restorereplica.go).
+// (package backup).
 
 // restorePlans are the looks at checkpoints that run, or whose outcome nobody has
 // taken yet. A look may take longer than the init that asks for it: the same init
@@ -29,65 +30,6 @@ import (
 type restorePlans struct {
 	sync.Mutex
 	looks map[string]*restoreLook
-	// failed are the replicas that could not be made of the checkpoint; of the system
-	// group it is that the founder could not read it.
-	failed map[base.GroupID]failedSeed
-}
-
-// stuckAfter is how many attempts in a row have to find something missing or damaged
-// before an operator is told: a body may be damaged on its way.
-const stuckAfter = 3
-
-type failedSeed struct {
-	at time.Time
-	notSeeded
-	// fault is what is wrong with the checkpoint, empty for what may be better by
-	// itself; row is in how many attempts in a row something was.
-	fault snapshot.Fault
-	row   int
-}
-
-// faultOf says what is wrong with a checkpoint that cannot be read for this error.
-func faultOf(err error) snapshot.Fault {
-	switch {
-	case errors.Is(err, base.ErrNotFound):
-		return snapshot.FaultMissing
-	case errors.Is(err, base.ErrCorrupt):
-		return snapshot.FaultDamaged
-	case errors.Is(err, base.ErrIdentity), errors.Is(err, base.ErrFormatVersion):
-		return snapshot.FaultForeign
-	}
-	return ""
-}
-
-// note keeps why a shard is not made of the checkpoint yet; nil that it is.
-func (p *restorePlans) note(g base.GroupID, err error, text string) *notSeeded {
-	p.Lock()
-	defer p.Unlock()
-	if err == nil {
-		delete(p.failed, g)
-		return nil
-	}
-	if p.failed == nil {
-		p.failed = map[base.GroupID]failedSeed{}
-	}
-	f := failedSeed{at: time.Now(), notSeeded: notSeeded{text}, fault: faultOf(err)}
-	if f.fault != "" {
-		f.row = p.failed[g].row + 1
-	}
-	p.failed[g] = f
-	return &f.notSeeded
-}
-
-// stuck calls fn for what an operator has to mend.
-func (p *restorePlans) stuck(fn func(base.GroupID, *failedSeed)) {
-	p.Lock()
-	defer p.Unlock()
-	for g, f := range p.failed {
-		if f.row >= stuckAfter {
-			fn(g, &f)
-		}
-	}
 }
 
 type restoreLook struct {
@@ -118,7 +60,7 @@ func (n *Node) restoreKey(name string) (string, error) {
 // lookAt looks at all objects of a checkpoint, or waits for a look that runs.
 func (n *Node) lookAt(ctx context.Context, key string) (*foundCheckpoint, error) {
 	if n.opts.Objects == nil {
-		return nil, errNoObjectStore()
+		return nil, backup.ErrNoObjectStore()
 	}
 	n.restores.Lock()
 	l := n.restores.looks[key]
@@ -207,7 +149,7 @@ func (n *Node) canRestore(c *snapshot.Checkpoint) error {
 	if _, err := nonkeyed.ParseSections(c.Broadcast, c.Operator); err != nil {
 		return refuse("restore", err.Error())
 	}
-	want := restoredStates(c)
+	want := backup.RestoredStates(c)
 	if err := want.Check(); err != nil {
 		return refuse("restore", fmt.Sprintf("the checkpoint's states or participants cannot be taken over: %v", err))
 	}
@@ -295,11 +237,11 @@ func (n *Node) planFounding(ctx context.Context, spec FoundSpec) (*FoundReply, e
 }
 
 func plannedShard(rec *meta.Shard, c *snapshot.Checkpoint) RestoredShard {
-	out := RestoredShard{ID: rec.ID, Range: rangeOf(rec)}
+	out := RestoredShard{ID: rec.ID, Range: backup.RangeOf(rec)}
 	for _, r := range rec.Replicas {
 		out.Nodes = append(out.Nodes, r.Node)
 	}
-	for i, s := range sourcesOf(c, rangeOf(rec)) {
+	for i, s := range backup.SourcesOf(c, backup.RangeOf(rec)) {
 		from := RestoreSource{ID: s.Group, Range: s.Range, Bytes: s.FullBytes}
 		switch {
 		case i > 0 && c.Engine == "mem": // a store has one image

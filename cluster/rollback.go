@@ -2,14 +2,13 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/keelstate/keelstate/broadcast"
 	"github.com/keelstate/keelstate/broadcast/meta"
-	"github.com/keelstate/keelstate/cluster/internal/system"
+	"github.com/keelstate/keelstate/cluster/internal/backup"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/snapshot"
 )
@@ -17,7 +16,7 @@ import (
 // A rollback of the live cluster goes forward: a new incarnation begins with what
 // the shards had at a checkpoint. The operation is in the metadata; its leader
 // (package checkpoint) brings it from phase to phase, the replicas do their part by
-// what the records say (rollbackreplica.go).
+// what the records say (package backup).
 
 // rollbackTimeout bounds the preparation unless the caller says otherwise.
 const rollbackTimeout = 30 * time.Minute
@@ -111,7 +110,7 @@ func (n *Node) PlanRollback(ctx context.Context, number uint64) (*RollbackInfo, 
 	if err := meta.CheckRollback(v, number); err != nil {
 		return nil, fmt.Errorf("planning a rollback: %w", err)
 	}
-	_, err = snapshot.VerifyCheckpoint(ctx, n.opts.Objects, checkpointKey(v, v.Checkpoint(number)), snapshot.VerifyOptions{})
+	_, err = snapshot.VerifyCheckpoint(ctx, n.opts.Objects, backup.CheckpointKey(v, v.Checkpoint(number)), snapshot.VerifyOptions{})
 	if err != nil {
 		return nil, fmt.Errorf("planning a rollback: %w", err)
 	}
@@ -147,50 +146,11 @@ func (n *Node) Rollback(ctx context.Context, req RollbackRequest, fn func(*Rollb
 	if req.Timeout <= 0 {
 		req.Timeout = rollbackTimeout
 	}
-	id, err := n.startRollback(ctx, s, meta.RollbackStart{Checkpoint: req.Checkpoint, TimeoutMs: uint64(req.Timeout.Milliseconds()), Force: req.Force})
+	id, err := n.backup.StartRollback(ctx, s, meta.RollbackStart{Checkpoint: req.Checkpoint, TimeoutMs: uint64(req.Timeout.Milliseconds()), Force: req.Force})
 	if err != nil {
 		return fmt.Errorf("starting a rollback: %w", err)
 	}
 	return n.followRollback(ctx, id, fn)
-}
-
-// startRollback starts a rollback, or finds the one that the request is one with.
-func (n *Node) startRollback(ctx context.Context, s *system.System, start meta.RollbackStart) (id uint64, err error) {
-	for {
-		changed := n.changes.wait()
-		opening := uint64(0)
-		_, err := s.Update(ctx, func(v *meta.View) (broadcast.Txn, error) {
-			opening = 0
-			if r := v.RunningRollback(); r != nil && r.Checkpoint == start.Checkpoint {
-				if id = r.ID; !r.Opening() {
-					return broadcast.Txn{}, nil
-				}
-				opening = r.ID
-			}
-			txn, op, err := meta.StartRollbackTxn(v, n.wallMs(), start)
-			if err == nil {
-				id = op.ID
-			}
-			return txn, err
-		})
-		if err == nil || opening == 0 || !errors.Is(err, base.ErrConflict) {
-			return id, err
-		}
-		v, err := n.metaView()
-		if err != nil {
-			return 0, err
-		}
-		if r := v.Rollback(opening); r == nil || r.Finished() {
-			continue
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return 0, fmt.Errorf("waiting for the end of rollback %d: %w: %w", opening, base.ErrDeadline, ctx.Err())
-		case <-n.ctx.Done():
-			return 0, base.ErrShuttingDown
-		}
-	}
 }
 
 // progressPause is between two looks at how far the replicas are with what they

@@ -47,10 +47,10 @@ type scrubState struct {
 // damage: others wait for its disk too, but not for as long as at other scrubs.
 const suspectBytesPerSecond = 128 << 20
 
-// suspect has the replica scrubbed if err, of a read, says that its files are
+// Suspect has the replica scrubbed if err, of a read, says that its files are
 // damaged, and so rebuilt if they are. What a read says is not believed alone: it
 // may be of what was asked for, or of a transfer from the disk. It returns err.
-func (r *replica) suspect(err error) error {
+func (r *replica) Suspect(err error) error {
 	if !errors.Is(err, base.ErrCorrupt) || r.scrubs.giving.Load() || !r.scrubs.looking.CompareAndSwap(false, true) {
 		return err
 	}
@@ -83,7 +83,7 @@ func (r *replica) snapshotRefused(err error) {
 	}
 	last, now := r.scrubs.refusedAt.Load(), time.Now()
 	if (last == nil || now.Sub(*last) >= refusedPause) && r.scrubs.refusedAt.CompareAndSwap(last, &now) {
-		_ = r.suspect(err)
+		_ = r.Suspect(err)
 	}
 }
 

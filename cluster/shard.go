@@ -35,11 +35,11 @@ func (r *replica) takeOffice(ctx context.Context, raftNode *raft.Raft, _ uint64)
 		if err != nil {
 			return 0, err
 		}
-		if _, err := r.command(ctx, raftfsm.AppendInit(nil, init)); err != nil {
+		if _, err := r.Command(ctx, raftfsm.AppendInit(nil, init)); err != nil {
 			return 0, fmt.Errorf("founding %s: %w", r.ID, err)
 		}
 	}
-	out, err := r.command(ctx, raftfsm.AppendTermStart(nil, r.machine.Header().ClockMs))
+	out, err := r.Command(ctx, raftfsm.AppendTermStart(nil, r.machine.Header().ClockMs))
 	failpoint.Hit("cluster.office.term-start-applied")
 	if err != nil {
 		return 0, fmt.Errorf("starting a term of %s: %w", r.ID, err)
@@ -59,9 +59,9 @@ func (r *replica) initCommand() (raftfsm.Init, error) {
 	return raftfsm.Init{Group: r.ID, Range: r.rng, M: c.KeyGroups, Epoch: rec.Epoch, Birth: rec.Birth, Incarnation: c.Incarnation}, nil
 }
 
-// command proposes one command of the leader's own and waits for its outcome, no
+// Command proposes one command of the leader's own and waits for its outcome, no
 // longer than ctx.
-func (r *replica) command(ctx context.Context, cmd []byte) (*raftfsm.Outcome, error) {
+func (r *replica) Command(ctx context.Context, cmd []byte) (*raftfsm.Outcome, error) {
 	timeout := raftgroup.EnqueueTimeout
 	if at, ok := ctx.Deadline(); ok {
 		timeout = max(1, min(timeout, time.Until(at))) // 0 would be for ever
@@ -148,7 +148,7 @@ func (r *replica) admit(ctx context.Context, route Route, req *raftfsm.Request) 
 	if err := r.declare(ctx, v, req); err != nil {
 		return w, err
 	}
-	if err := r.seeBarrier(ctx, req.BarrierSeen); err != nil {
+	if err := r.backup.SeeBarrier(ctx, req.BarrierSeen); err != nil {
 		return w, err
 	}
 	if err := r.fillGroups(req); err != nil {
@@ -248,7 +248,7 @@ func (r *replica) declareAll(ctx context.Context, v *meta.View) error {
 			return err
 		}
 	}
-	if _, err := r.command(ctx, raftfsm.AppendDeclare(nil, decls)); err != nil {
+	if _, err := r.Command(ctx, raftfsm.AppendDeclare(nil, decls)); err != nil {
 		return fmt.Errorf("declaring states in %s: %w: %w", r.ID, base.ErrNotReady, err)
 	}
 	return nil

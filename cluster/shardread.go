@@ -65,7 +65,7 @@ func (r *replica) read(ctx context.Context, req *ReadRequest) (*ReadReply, error
 	reply, err := r.answerRefreshed(ctx, req)
 	if err != nil {
 		r.metrics.refused(err)
-		return nil, r.detailed(r.suspect(err))
+		return nil, r.detailed(r.Suspect(err))
 	}
 	return reply, nil
 }
@@ -119,7 +119,7 @@ func (r *replica) answerFrom(ctx context.Context, v *raftfsm.ReadView, req *Read
 		return nil, err
 	}
 	for _, err := range failed {
-		_ = r.suspect(err)
+		_ = r.Suspect(err)
 	}
 	reply.Errs = failed
 	return reply, nil
@@ -276,7 +276,7 @@ func (s *Scan) Next(ctx context.Context) (items []state.ScanItem, cursor []byte,
 		s.query.Cursor = next
 	}
 	if err != nil {
-		return nil, nil, false, s.of.suspect(err)
+		return nil, nil, false, s.of.Suspect(err)
 	}
 	if err := s.expiry.finish(ctx, s.of, s.view); err != nil && !errors.Is(err, errExpiredMeanwhile) {
 		return nil, nil, false, s.of.detailed(err)

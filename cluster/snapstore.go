@@ -91,9 +91,9 @@ func openSnapStore(dir string, logger *slog.Logger, remove func(path string) err
 	if err := datadir.RemoveExcept(s.snapshots(), remove, func(name string) bool { return !strings.HasPrefix(name, "tmp-") }); err != nil {
 		return nil, fmt.Errorf("opening snapshot store: %w", err)
 	}
-	newest, err := newestFetch(s.incoming())
+	newest, err := newestFetch(s.Incoming())
 	if err == nil {
-		err = datadir.RemoveExcept(s.incoming(), remove, func(name string) bool { return name == newest })
+		err = datadir.RemoveExcept(s.Incoming(), remove, func(name string) bool { return name == newest })
 	}
 	if err != nil {
 		return nil, fmt.Errorf("opening snapshot store: %w", err)
@@ -103,7 +103,7 @@ func openSnapStore(dir string, logger *slog.Logger, remove func(path string) err
 
 // makeDirs creates the store's directories where they are missing.
 func (s *snapStore) makeDirs() error {
-	for _, d := range []string{s.incoming(), s.snapshots()} {
+	for _, d := range []string{s.Incoming(), s.snapshots()} {
 		if err := os.MkdirAll(d, 0o750); err != nil {
 			return fmt.Errorf("opening snapshot store: %w", err)
 		}
@@ -126,7 +126,7 @@ func newestFetch(dir string) (string, error) {
 	return newest, nil
 }
 
-func (s *snapStore) incoming() string  { return filepath.Join(s.dir, "incoming") }
+func (s *snapStore) Incoming() string  { return filepath.Join(s.dir, "incoming") }
 func (s *snapStore) snapshots() string { return filepath.Join(s.dir, "snapshots") }
 
 func manifestSum(manifest []byte) string {
@@ -136,7 +136,7 @@ func manifestSum(manifest []byte) string {
 
 // incomingDir is where the files of a manifest are collected.
 func (s *snapStore) incomingDir(manifest []byte) string {
-	return filepath.Join(s.incoming(), manifestSum(manifest))
+	return filepath.Join(s.Incoming(), manifestSum(manifest))
 }
 
 // Create implements raft.SnapshotStore.
@@ -364,7 +364,7 @@ func (k *snapSink) Close() error {
 	}
 	// Fetches that were given up: this snapshot is newer than theirs. One that
 	// runs at this moment starts again if it must.
-	if err := datadir.RemoveExcept(s.incoming(), s.remove, s.isBusy); err != nil {
+	if err := datadir.RemoveExcept(s.Incoming(), s.remove, s.isBusy); err != nil {
 		s.logger.Warn("removing fetches that were given up", "error", err)
 	}
 	return nil
@@ -421,7 +421,7 @@ func (k *snapSink) fill(tmp string, raw []byte, manifest *snapshot.Manifest) err
 	if err := os.Rename(from, filepath.Join(tmp, "files")); err != nil {
 		return err
 	}
-	if err := errors.Join(datadir.SyncDir(tmp), datadir.SyncDir(s.incoming())); err != nil {
+	if err := errors.Join(datadir.SyncDir(tmp), datadir.SyncDir(s.Incoming())); err != nil {
 		return err
 	}
 	if err := failpoint.Err("cluster.snapshot.before-rename"); err != nil {
@@ -452,9 +452,9 @@ func checkSizes(dir string, m *snapshot.Manifest) error {
 	return nil
 }
 
-// stage hashes a checkpoint directory, writes its manifest's bytes and moves it
+// Stage hashes a checkpoint directory, writes its manifest's bytes and moves it
 // where the sink will look for it.
-func (s *snapStore) stage(ctx context.Context, checkpoint string, m *snapshot.Manifest) ([]byte, error) {
+func (s *snapStore) Stage(ctx context.Context, checkpoint string, m *snapshot.Manifest) ([]byte, error) {
 	files, err := snapshot.HashFiles(ctx, checkpoint, s.hashes)
 	if err != nil {
 		return nil, fmt.Errorf("hashing checkpoint: %w", err)
@@ -471,5 +471,5 @@ func (s *snapStore) stage(ctx context.Context, checkpoint string, m *snapshot.Ma
 	if err := os.Rename(checkpoint, to); err != nil {
 		return nil, fmt.Errorf("staging checkpoint: %w", err)
 	}
-	return raw, datadir.SyncDir(s.incoming())
+	return raw, datadir.SyncDir(s.Incoming())
 }

@@ -82,7 +82,7 @@ func newSnapStore(t testing.TB, dir string) *snapStore {
 // stageSnapshot makes a checkpoint of two files and stages it.
 func stageSnapshot(t testing.TB, s *snapStore, index uint64) []byte {
 	t.Helper()
-	dir := filepath.Join(s.incoming(), fmt.Sprintf("tmp-%d", index))
+	dir := filepath.Join(s.Incoming(), fmt.Sprintf("tmp-%d", index))
 	if err := os.Mkdir(dir, 0o750); err != nil {
 		t.Fatal(err)
 	}
@@ -91,7 +91,7 @@ func stageSnapshot(t testing.TB, s *snapStore, index uint64) []byte {
 			t.Fatal(err)
 		}
 	}
-	raw, err := s.stage(context.Background(), dir, &snapshot.Manifest{Group: 1, Birth: 9, Epoch: 1,
+	raw, err := s.Stage(context.Background(), dir, &snapshot.Manifest{Group: 1, Birth: 9, Epoch: 1,
 		Range: keygroup.Range{Lo: 0, Hi: 128}, M: 128, Engine: "mem", Index: index, Term: 3})
 	if err != nil {
 		t.Fatal(err)

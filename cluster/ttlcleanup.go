@@ -2,10 +2,6 @@ package cluster
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"os"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -100,7 +96,7 @@ func (r *replica) cleanBeside(running *atomic.Bool, states []*state.Declaration,
 				return
 			}
 			if err := clean(d); err != nil {
-				r.Logger.Debug("cleaning up expired values", "state", d.ID, "error", r.suspect(err))
+				r.Logger.Debug("cleaning up expired values", "state", d.ID, "error", r.Suspect(err))
 			}
 		}
 	})
@@ -179,24 +175,4 @@ func (r *replica) publishHorizons() error {
 			return r.Ctx.Err()
 		}
 	}
-}
-
-// purgeCut replaces the files of a savepoint's cut by files without expired values.
-func (r *replica) purgeCut(ctx context.Context, c *cut) (err error) {
-	if !slices.ContainsFunc(c.header.Expiring(), func(d *state.Declaration) bool { return !d.TTL.NoSnapshotCleanup }) {
-		return nil
-	}
-	work := c.dir + "-purge"
-	if err := os.Rename(c.dir, work); err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, r.node.remover.remove(work)) }()
-	store, err := r.node.opts.Driver.Open(work)
-	if err != nil {
-		return fmt.Errorf("opening the savepoint of %s to remove expired values: %w", r.ID, err)
-	}
-	if err = raftfsm.PurgeExpired(ctx, store); err == nil {
-		err = store.Checkpoint(c.dir)
-	}
-	return errors.Join(err, store.Close())
 }

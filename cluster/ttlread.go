@@ -30,7 +30,7 @@ var errExpiredMeanwhile = errors.New("a value expired before it was refreshed")
 // repeatable proposes a command that does no harm if it is applied twice, so every
 // failure may be retried.
 func (r *replica) repeatable(ctx context.Context, cmd []byte) error {
-	_, err := r.command(ctx, cmd)
+	_, err := r.Command(ctx, cmd)
 	switch {
 	case err == nil:
 		return nil

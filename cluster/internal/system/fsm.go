@@ -11,13 +11,13 @@ import (
 	"github.com/keelstate/keelstate/internal/failpoint"
 )
 
-// SystemFSM feeds the system group's committed entries to the replicated map.
+// systemFSM feeds the system group's committed entries to the replicated map.
 // The map is memory: system.restore builds it at start, before raft does anything.
-type SystemFSM struct {
-	Store *broadcast.Store
-	// Fatal is called when the map cannot follow its log (base.ErrFormatVersion:
+type systemFSM struct {
+	store *broadcast.Store
+	// fatal is called when the map cannot follow its log (base.ErrFormatVersion:
 	// a newer build wrote an entry); the replica must stop.
-	Fatal func(error)
+	fatal func(error)
 	// changed is called after each command that changed the map; may be nil.
 	changed func()
 	// stopped is why nothing more is applied; owned by raft's apply goroutine.
@@ -31,16 +31,16 @@ type systemResult struct {
 }
 
 // Apply implements raft.FSM.
-func (f *SystemFSM) Apply(l *raft.Log) any {
+func (f *systemFSM) Apply(l *raft.Log) any {
 	failpoint.Hit("cluster.metadata.before-apply")
 	if f.stopped == nil {
 		f.stopped = unreadable(l)
 	}
 	if f.stopped != nil {
-		f.Fatal(f.stopped)
+		f.fatal(f.stopped)
 		return systemResult{err: f.stopped}
 	}
-	r, err := f.Store.Apply(l.Index, l.Data)
+	r, err := f.store.Apply(l.Index, l.Data)
 	failpoint.Hit("cluster.metadata.applied")
 	if r.Changed && f.changed != nil {
 		f.changed()
@@ -49,17 +49,17 @@ func (f *SystemFSM) Apply(l *raft.Log) any {
 }
 
 // Snapshot implements raft.FSM in O(1).
-func (f *SystemFSM) Snapshot() (raft.FSMSnapshot, error) {
+func (f *systemFSM) Snapshot() (raft.FSMSnapshot, error) {
 	if f.stopped != nil {
 		return nil, f.stopped // it would stand for entries that were not applied
 	}
-	return &systemSnapshot{snap: f.Store.Snapshot()}, nil
+	return &systemSnapshot{snap: f.store.Snapshot()}, nil
 }
 
 // Restore implements raft.FSM: all or nothing.
-func (f *SystemFSM) Restore(r io.ReadCloser) error {
+func (f *systemFSM) Restore(r io.ReadCloser) error {
 	defer func() { _ = r.Close() }() // it was only read
-	return f.Store.Restore(r)
+	return f.store.Restore(r)
 }
 
 type systemSnapshot struct{ snap *broadcast.Snapshot }

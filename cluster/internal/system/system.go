@@ -101,7 +101,7 @@ func Start(ctx context.Context, o Options, generation uint64, bootstrap bool) (*
 			ID: raft.ServerID(id), Address: raft.ServerAddress(o.NodeID), Suffrage: raft.Voter}}}
 	}
 	err = s.Start(o.Transport, raftgroup.Hooks{
-		FSM: &SystemFSM{Store: s.Store, Fatal: o.Fatal, changed: s.NonKeyed.Applied}, Snaps: snaps,
+		FSM: &systemFSM{store: s.Store, fatal: o.Fatal, changed: s.NonKeyed.Applied}, Snaps: snaps,
 		TakeOffice: s.takeOffice, Changed: o.Changed,
 		Applied: func() uint64 { return s.Store.Snapshot().AppliedIndex() },
 		// A log that does not fit its promises is looked at by checkSystem at the

@@ -1,15 +1,18 @@
-package cluster
+package backup
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/keelstate/keelstate/broadcast"
 	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/engine/state"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/failpoint"
 	"github.com/keelstate/keelstate/raftfsm"
@@ -89,36 +92,36 @@ func (u *uploads) keep(oldest uint64) {
 
 // flushForCheckpoint flushes ahead of the barrier, so that the flush at the
 // barrier is short, and says so.
-func (r *replica) flushForCheckpoint(c *meta.Checkpoint, s *meta.CheckpointShard) {
+func (r *Shard) flushForCheckpoint(c *meta.Checkpoint, s *meta.CheckpointShard) {
 	if !r.node.uploads.flushOnce(s.Attempt) {
 		return
 	}
 	r.Spawn(func() {
 		if r.planChangelog(c, s) {
 			_ = r.node.tellCheckpoint(r.Ctx, c.Number, func(v *meta.View) (broadcast.Txn, error) {
-				return meta.ReportFlushedTxn(v, r.node.wallMs(), c.Number, r.ID, s.Attempt)
+				return meta.ReportFlushedTxn(v, r.node.host.WallMs(), c.Number, r.ID, s.Attempt)
 			})
 			return
 		}
-		if err := r.flush(); err != nil {
+		if err := r.host.Flush(); err != nil {
 			r.node.failUpload(r.Ctx, c.Number, r.ID, s.Attempt, fmt.Sprintf("flushing: %v", err))
 			return
 		}
 		failpoint.Hit("cluster.upload.flushed")
 		_ = r.node.tellCheckpoint(r.Ctx, c.Number, func(v *meta.View) (broadcast.Txn, error) {
-			return meta.ReportFlushedTxn(v, r.node.wallMs(), c.Number, r.ID, s.Attempt)
+			return meta.ReportFlushedTxn(v, r.node.host.WallMs(), c.Number, r.ID, s.Attempt)
 		})
 	})
 }
 
 // flushForLinks flushes ahead of a barrier on a replica that keeps what it holds
 // there, so that the flush at the barrier is short.
-func (r *replica) flushForLinks(s *meta.CheckpointShard) {
+func (r *Shard) flushForLinks(s *meta.CheckpointShard) {
 	if !r.node.uploads.flushOnce(s.Attempt) {
 		return
 	}
 	r.Spawn(func() {
-		if err := r.flush(); err != nil && r.Ctx.Err() == nil {
+		if err := r.host.Flush(); err != nil && r.Ctx.Err() == nil {
 			r.Logger.Warn("flushing ahead of a barrier", "error", err)
 		}
 	})
@@ -140,22 +143,22 @@ type cut struct {
 
 // beginUpload fixes the present instant, which is the barrier's, and uploads it
 // beside the apply goroutine, on which it is called.
-func (r *replica) beginUpload(b raftfsm.Barrier) {
+func (r *Shard) beginUpload(b raftfsm.Barrier) {
 	ctx, cancel := context.WithCancel(r.Ctx)
 	if !r.node.uploads.begin(b.Attempt, cancel) {
 		cancel()
 		return
 	}
-	c := cut{barrier: b, header: r.machine.Header(), dir: filepath.Join(r.snaps.incoming(), fmt.Sprintf("tmp-checkpoint-%d", b.Attempt))}
+	c := cut{barrier: b, header: r.machine.Header(), dir: filepath.Join(r.snaps.Incoming(), fmt.Sprintf("tmp-checkpoint-%d", b.Attempt))}
 	start := time.Now()
 	err := r.takeCut(&c)
 	c.took = time.Since(start)
-	r.metrics.barrierSeconds.Observe(c.took.Seconds())
+	r.metrics.Barrier(c.took)
 	r.Spawn(func() {
 		defer func() {
 			r.node.uploads.end(b.Attempt)
 			cancel()
-			if err := r.node.remover.remove(c.dir); err != nil {
+			if err := r.node.host.Remove(c.dir); err != nil {
 				r.Logger.Warn("removing the files of an upload", "error", err)
 			}
 		}()
@@ -164,14 +167,14 @@ func (r *replica) beginUpload(b raftfsm.Barrier) {
 		}
 		switch {
 		case err == nil:
-			r.metrics.upload("done")
+			r.metrics.Upload("done")
 		case r.Ctx.Err() != nil: // the node says so when it starts again
 		case ctx.Err() != nil:
-			r.metrics.upload("abandoned")
+			r.metrics.Upload("abandoned")
 			r.Logger.Info("an upload was given up: its checkpoint has ended", "checkpoint", b.Number)
 		default:
-			_ = r.suspect(err)
-			r.metrics.upload("failed")
+			_ = r.host.Suspect(err)
+			r.metrics.Upload("failed")
 			r.Logger.Warn("uploading for a checkpoint", "checkpoint", b.Number, "error", err)
 			r.node.failUpload(r.Ctx, b.Number, r.ID, b.Attempt, err.Error())
 		}
@@ -179,7 +182,7 @@ func (r *replica) beginUpload(b raftfsm.Barrier) {
 }
 
 // takeCut fixes what the store holds, or where the log stands if that is stored.
-func (r *replica) takeCut(c *cut) error {
+func (r *Shard) takeCut(c *cut) error {
 	if c.log = r.cutChangelog(c.barrier, c.header); c.log != nil {
 		c.digest = r.machine.Digest()
 		return nil
@@ -194,10 +197,10 @@ func (r *replica) takeCut(c *cut) error {
 }
 
 // upload brings the cut into the object store and into the registry.
-func (r *replica) upload(ctx context.Context, c *cut) error {
+func (r *Shard) upload(ctx context.Context, c *cut) error {
 	start := time.Now()
 	if r.node.opts.Objects == nil {
-		return errNoObjectStore()
+		return ErrNoObjectStore()
 	}
 	if c.log == nil {
 		if err := c.finish(); err != nil {
@@ -225,8 +228,8 @@ func (r *replica) upload(ctx context.Context, c *cut) error {
 			return err
 		}
 	}
-	m := manifestOf(c.header, r.node.opts.Driver.Name())
-	if m.Files, err = snapshot.HashFiles(ctx, c.dir, r.snaps.hashes); err != nil {
+	m := ManifestOf(c.header, r.node.opts.Driver.Name())
+	if m.Files, err = snapshot.HashFiles(ctx, c.dir, r.hashes); err != nil {
 		return fmt.Errorf("hashing the files of %s: %w", r.ID, err)
 	}
 	o := snapshot.UploadOptions{Store: r.node.opts.Objects, Prefix: string(v.Cluster().ID), Attempt: c.barrier.Attempt}
@@ -256,13 +259,13 @@ func (r *replica) upload(ctx context.Context, c *cut) error {
 }
 
 // report registers what an upload has stored, and says that the shard is done.
-func (r *replica) report(ctx context.Context, c *cut, m *snapshot.Manifest, up *snapshot.Uploaded, took time.Duration) error {
+func (r *Shard) report(ctx context.Context, c *cut, m *snapshot.Manifest, up *snapshot.Uploaded, took time.Duration) error {
 	b := c.barrier
 	objects := registered(up.New)
 	batches := meta.CutObjects(objects)
 	for _, batch := range batches[:max(len(batches)-1, 0)] {
 		err := r.node.tellCheckpoint(ctx, b.Number, func(v *meta.View) (broadcast.Txn, error) {
-			return meta.RegisterObjectsTxn(v, r.node.wallMs(), b.Number, r.ID, b.Attempt, batch)
+			return meta.RegisterObjectsTxn(v, r.node.host.WallMs(), b.Number, r.ID, b.Attempt, batch)
 		})
 		if err != nil {
 			return fmt.Errorf("registering objects: %w", err)
@@ -283,7 +286,7 @@ func (r *replica) report(ctx context.Context, c *cut, m *snapshot.Manifest, up *
 		rep.BaseIndex, rep.LogBytes, rep.Segments = m.Changelog.Base.Index, m.Changelog.Bytes(), len(m.Changelog.Segments)
 	}
 	err := r.node.tellCheckpoint(ctx, b.Number, func(v *meta.View) (broadcast.Txn, error) {
-		return meta.ReportUploadedTxn(v, r.node.wallMs(), b.Number, r.ID, b.Attempt, rep, last, up.Reused)
+		return meta.ReportUploadedTxn(v, r.node.host.WallMs(), b.Number, r.ID, b.Attempt, rep, last, up.Reused)
 	})
 	if err != nil {
 		return fmt.Errorf("reporting an upload: %w", err)
@@ -306,9 +309,9 @@ func registered(objects []snapshot.Object) []meta.Object {
 
 // runningCheckpoint waits until this node's metadata show the checkpoint, and
 // fails with base.ErrConflict if it does not run then.
-func (n *Node) runningCheckpoint(ctx context.Context, number uint64) (*meta.View, error) {
+func (n *Manager) runningCheckpoint(ctx context.Context, number uint64) (*meta.View, error) {
 	for {
-		changed := n.changes.wait()
+		changed := n.host.Changed()
 		v, err := n.metaView()
 		if err == nil && v.NextCheckpoint() > number {
 			if c := v.Checkpoint(number); c == nil || !c.Running() {
@@ -325,9 +328,9 @@ func (n *Node) runningCheckpoint(ctx context.Context, number uint64) (*meta.View
 }
 
 // failUpload tells the system group that a shard cannot be uploaded.
-func (n *Node) failUpload(ctx context.Context, number uint64, g base.GroupID, attempt uint64, why string) {
+func (n *Manager) failUpload(ctx context.Context, number uint64, g base.GroupID, attempt uint64, why string) {
 	err := n.tellCheckpoint(ctx, number, func(v *meta.View) (broadcast.Txn, error) {
-		return meta.ReportFailedTxn(v, n.wallMs(), number, g, attempt, why)
+		return meta.ReportFailedTxn(v, n.host.WallMs(), number, g, attempt, why)
 	})
 	if err != nil && ctx.Err() == nil && !errors.Is(err, base.ErrConflict) {
 		n.logger.Warn("failing a checkpoint", "checkpoint", number, "error", err)
@@ -337,9 +340,9 @@ func (n *Node) failUpload(ctx context.Context, number uint64, g base.GroupID, at
 // tellCheckpoint brings a report into the metadata, however long the system
 // group is without a leader. It fails with base.ErrConflict once the checkpoint
 // has ended or never was, and for what will not be better later.
-func (n *Node) tellCheckpoint(ctx context.Context, number uint64, build func(*meta.View) (broadcast.Txn, error)) error {
+func (n *Manager) tellCheckpoint(ctx context.Context, number uint64, build func(*meta.View) (broadcast.Txn, error)) error {
 	for {
-		s, err := n.founded()
+		s, err := n.host.System()
 		if err == nil {
 			_, err = s.Update(ctx, build)
 		}
@@ -356,7 +359,28 @@ func (n *Node) tellCheckpoint(ctx context.Context, number uint64, build func(*me
 	}
 }
 
-func errNoObjectStore() error {
+// ErrNoObjectStore is the refusal of a node that has no object store.
+func ErrNoObjectStore() error {
 	return &base.Error{Cause: base.ErrUnsupported, Field: "object-store", Ordinal: -1,
 		Hint: "the node has no object store; start every node with the same --object-store"}
+}
+
+// purgeCut replaces the files of a savepoint's cut by files without expired values.
+func (r *Shard) purgeCut(ctx context.Context, c *cut) (err error) {
+	if !slices.ContainsFunc(c.header.Expiring(), func(d *state.Declaration) bool { return !d.TTL.NoSnapshotCleanup }) {
+		return nil
+	}
+	work := c.dir + "-purge"
+	if err := os.Rename(c.dir, work); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, r.node.host.Remove(work)) }()
+	store, err := r.node.opts.Driver.Open(work)
+	if err != nil {
+		return fmt.Errorf("opening the savepoint of %s to remove expired values: %w", r.ID, err)
+	}
+	if err = raftfsm.PurgeExpired(ctx, store); err == nil {
+		err = store.Checkpoint(c.dir)
+	}
+	return errors.Join(err, store.Close())
 }

@@ -1,4 +1,4 @@
-package cluster
+package backup
 
 import (
 	"context"
@@ -28,9 +28,9 @@ const (
 	claimPause   = 30 * time.Second
 )
 
-// deleteClaimed deletes a claimed checkpoint beside the caller, if it is time.
-func (n *Node) deleteClaimed(v *meta.View) error {
-	if n.claim.settled.Load() || founding(v) {
+// DeleteClaimed deletes a claimed checkpoint beside the caller, if it is time.
+func (n *Manager) DeleteClaimed(v *meta.View) error {
+	if n.claim.settled.Load() || v.FoundingUnderWay() {
 		return nil
 	}
 	_, spec, err := v.FoundingOperation()
@@ -45,7 +45,7 @@ func (n *Node) deleteClaimed(v *meta.View) error {
 	if v.LastCheckpoint() == nil || n.opts.Objects == nil || !n.claim.working.CompareAndSwap(false, true) {
 		return nil
 	}
-	n.spawn(func() {
+	n.host.Spawn(func() {
 		defer n.claim.working.Store(false)
 		if time.Now().Before(n.claim.again) {
 			return

@@ -1,11 +1,10 @@
-package cluster
+package backup
 
 import (
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -69,20 +68,18 @@ type rollbackWork struct {
 	members sync.Mutex
 }
 
-func (r *replica) rollbackDir(operation uint64) string {
+func (r *Shard) rollbackDir(operation uint64) string {
 	return filepath.Join(r.dir, rollbackPrefix+strconv.FormatUint(operation, 10))
 }
 
 // attendRollbacks has the replicas do their part of the rollback that runs, and
 // removes what others have left.
-func (n *Node) attendRollbacks(v *meta.View) {
-	n.mu.Lock()
-	replicas := slices.Collect(maps.Values(n.mu.replicas))
-	n.mu.Unlock()
+func (n *Manager) attendRollbacks(v *meta.View) {
+	replicas := n.host.Shards()
 	n.fetches.forgetEnded(v)
 	op := v.RunningRollback()
 	for _, r := range replicas {
-		if r.Raft == nil || r.damage.Load() != nil {
+		if r.Raft == nil || r.host.Damaged() {
 			continue
 		}
 		r.removeEndedRollbacks(v)
@@ -101,7 +98,7 @@ func (n *Node) attendRollbacks(v *meta.View) {
 // removeEndedRollbacks removes what was prepared for operations that have ended:
 // that were given up, or that the store has behind it. A replica that is behind
 // keeps it: the log may still lead it there.
-func (r *replica) removeEndedRollbacks(v *meta.View) {
+func (r *Shard) removeEndedRollbacks(v *meta.View) {
 	w := &r.rollback
 	if !w.listed {
 		names, err := datadir.DirNames(r.dir)
@@ -141,7 +138,7 @@ func (r *replica) removeEndedRollbacks(v *meta.View) {
 		defer w.removing.Store(false)
 		for _, id := range gone {
 			failpoint.Hit("cluster.rollback.before-remove")
-			if err := r.node.remover.remove(r.rollbackDir(id)); err != nil {
+			if err := r.node.host.Remove(r.rollbackDir(id)); err != nil {
 				r.Logger.Warn("removing what a rollback left", "operation", id, "error", err)
 			}
 		}
@@ -149,7 +146,7 @@ func (r *replica) removeEndedRollbacks(v *meta.View) {
 }
 
 // attendPreparation prepares this replica for the rollback that runs, once.
-func (r *replica) attendPreparation(v *meta.View, op *meta.Rollback, s *meta.RollbackShard) {
+func (r *Shard) attendPreparation(v *meta.View, op *meta.Rollback, s *meta.RollbackShard) {
 	w := &r.rollback
 	done := s.State == meta.RollbackShardSwapped || s.State == meta.RollbackShardOpen || r.machine.Header().RolledBack >= op.ID
 	if done || slices.Contains(s.Prepared, r.Replica) || w.prepared.Load() == op.ID || !w.preparing.CompareAndSwap(false, true) {
@@ -176,7 +173,7 @@ func (r *replica) attendPreparation(v *meta.View, op *meta.Rollback, s *meta.Rol
 
 // prepareAndReport prepares, again after what may be better later, and tells the
 // system group.
-func (r *replica) prepareAndReport(ctx context.Context, cluster base.ClusterID, op *meta.Rollback, cut *meta.CheckpointShard) {
+func (r *Shard) prepareAndReport(ctx context.Context, cluster base.ClusterID, op *meta.Rollback, cut *meta.CheckpointShard) {
 	start := time.Now()
 	for pause := prepareMin; ; pause = min(2*pause, prepareMax) {
 		err := r.prepareRollback(ctx, cluster, op, cut)
@@ -184,14 +181,14 @@ func (r *replica) prepareAndReport(ctx context.Context, cluster base.ClusterID, 
 			return
 		}
 		report := func(v *meta.View) (broadcast.Txn, error) {
-			return meta.ReportPreparedTxn(v, r.node.wallMs(), op.ID, r.ID, r.Replica)
+			return meta.ReportPreparedTxn(v, r.node.host.WallMs(), op.ID, r.ID, r.Replica)
 		}
 		hopeless := errors.Is(err, base.ErrCorrupt) || errors.Is(err, base.ErrNotFound) || errors.Is(err, base.ErrFormatVersion) || errors.Is(err, base.ErrIdentity)
 		if err != nil {
 			r.Logger.Warn("preparing a rollback", "checkpoint", op.Checkpoint, "error", err)
 			why := fmt.Sprintf("node %s: %v", r.node.opts.NodeID, err)
 			report = func(v *meta.View) (broadcast.Txn, error) {
-				return meta.ReportUnpreparedTxn(v, r.node.wallMs(), op.ID, r.ID, why, hopeless)
+				return meta.ReportUnpreparedTxn(v, r.node.host.WallMs(), op.ID, r.ID, why, hopeless)
 			}
 		}
 		if terr := r.node.tellCheckpoint(ctx, op.Checkpoint, report); terr != nil {
@@ -213,7 +210,7 @@ func (r *replica) prepareAndReport(ctx context.Context, cluster base.ClusterID, 
 // prepareRollback brings what the shard had at the checkpoint beside the store, and
 // looks whether it can be opened. When it returns nil the replica can be rolled
 // back without the object store.
-func (r *replica) prepareRollback(ctx context.Context, cluster base.ClusterID, op *meta.Rollback, cut *meta.CheckpointShard) error {
+func (r *Shard) prepareRollback(ctx context.Context, cluster base.ClusterID, op *meta.Rollback, cut *meta.CheckpointShard) error {
 	dir := r.rollbackDir(op.ID)
 	if _, err := readPrepared(dir); err == nil {
 		return nil // before a restart
@@ -238,7 +235,7 @@ func (r *replica) prepareRollback(ctx context.Context, cluster base.ClusterID, o
 		}
 	}
 	if r.node.opts.Objects == nil {
-		return errNoObjectStore()
+		return ErrNoObjectStore()
 	}
 	m, err := r.checkpointManifest(ctx, cluster, op)
 	if err != nil {
@@ -247,8 +244,8 @@ func (r *replica) prepareRollback(ctx context.Context, cluster base.ClusterID, o
 	files := filepath.Join(dir, preparedFiles)
 	all, to := m.FetchManifest(), files
 	progress := r.node.fetches.begin(fetchKey{r.ID, op.ID}, all.Bytes(), r.metrics)
-	o := snapshot.FetchOptions{Parallel: storeFetches / maxPreparing, Hashes: r.snaps.hashes, Progress: progress.note}
-	if name, err := r.currentStore(); err == nil {
+	o := snapshot.FetchOptions{Parallel: storeFetches / maxPreparing, Hashes: r.hashes, Progress: progress.note}
+	if name, err := r.host.CurrentStore(); err == nil {
 		o.ReuseDirs = []string{filepath.Join(r.dir, name)}
 	}
 	// What a checkpoint kept here may be whole but for a file.
@@ -270,7 +267,7 @@ func (r *replica) prepareRollback(ctx context.Context, cluster base.ClusterID, o
 
 // markPrepared writes the mark that the replica is prepared, once what it has can
 // be opened.
-func (r *replica) markPrepared(dir string, m *snapshot.Manifest) error {
+func (r *Shard) markPrepared(dir string, m *snapshot.Manifest) error {
 	if err := r.tryPrepared(dir, m); err != nil {
 		return err
 	}
@@ -283,7 +280,7 @@ func (r *replica) markPrepared(dir string, m *snapshot.Manifest) error {
 }
 
 // checkpointManifest reads from the object store what the shard had.
-func (r *replica) checkpointManifest(ctx context.Context, cluster base.ClusterID, op *meta.Rollback) (*snapshot.Manifest, error) {
+func (r *Shard) checkpointManifest(ctx context.Context, cluster base.ClusterID, op *meta.Rollback) (*snapshot.Manifest, error) {
 	key := snapshot.MetadataKey(cluster, op.Checkpoint)
 	if op.Savepoint {
 		key = snapshot.SavepointKey(cluster, op.Checkpoint)
@@ -308,7 +305,7 @@ func (r *replica) checkpointManifest(ctx context.Context, cluster base.ClusterID
 
 // tryPrepared opens a copy of what was fetched: what cannot be opened now could not
 // be when there is no way back.
-func (r *replica) tryPrepared(dir string, m *snapshot.Manifest) error {
+func (r *Shard) tryPrepared(dir string, m *snapshot.Manifest) error {
 	try := filepath.Join(dir, "try")
 	if err := os.RemoveAll(try); err != nil {
 		return err
@@ -321,7 +318,7 @@ func (r *replica) tryPrepared(dir string, m *snapshot.Manifest) error {
 }
 
 // openLinked opens a copy, in dir, of the store of a manifest's files.
-func (r *replica) openLinked(dir, files string, m *snapshot.Manifest) (engine.Store, error) {
+func (r *Shard) openLinked(dir, files string, m *snapshot.Manifest) (engine.Store, error) {
 	if err := snapshot.Link(dir, files, m); err != nil {
 		return nil, err
 	}
@@ -329,7 +326,7 @@ func (r *replica) openLinked(dir, files string, m *snapshot.Manifest) (engine.St
 	if err != nil {
 		return nil, fmt.Errorf("opening what the shard had: %w", err)
 	}
-	if err := holds(store, m); err != nil {
+	if err := Holds(store, m); err != nil {
 		return nil, errors.Join(err, store.Close())
 	}
 	return store, nil
@@ -345,14 +342,14 @@ func readPrepared(dir string) (*snapshot.Manifest, error) {
 	return snapshot.Decode(raw)
 }
 
-// rollBack is called by the state machine, on the apply goroutine, with everything
-// before the rollback's entry applied. Like installStore it makes a store beside the
+// RollBack is called by the state machine, on the apply goroutine, with everything
+// before the rollback's entry applied. Like the installation of a snapshot it makes a store beside the
 // live one, and that the live one by one rename; what was prepared stays until a
 // restart would open the new one.
 //
 // A disk that is full does not end the node: the replica is opened again, and comes
 // here by its log, until there is room (B17).
-func (r *replica) rollBack(rb raftfsm.Rollback, seal func(engine.Store) error) (engine.Store, func(engine.Store), error) {
+func (r *Shard) RollBack(rb raftfsm.Rollback, seal func(engine.Store) error) (engine.Store, func(engine.Store), error) {
 	store, released, err := r.putBack(rb, seal)
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		err = fmt.Errorf("%w: %w", base.ErrReopen, err)
@@ -360,7 +357,7 @@ func (r *replica) rollBack(rb raftfsm.Rollback, seal func(engine.Store) error) (
 	return store, released, err
 }
 
-func (r *replica) putBack(rb raftfsm.Rollback, seal func(engine.Store) error) (engine.Store, func(engine.Store), error) {
+func (r *Shard) putBack(rb raftfsm.Rollback, seal func(engine.Store) error) (engine.Store, func(engine.Store), error) {
 	prepared := r.rollbackDir(rb.Operation)
 	m, err := readPrepared(prepared)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -369,11 +366,11 @@ func (r *replica) putBack(rb raftfsm.Rollback, seal func(engine.Store) error) (e
 	if err != nil {
 		return nil, nil, err
 	}
-	live, err := r.currentStore()
+	live, err := r.host.CurrentStore()
 	if err != nil {
 		return nil, nil, err
 	}
-	name, err := r.nextStore()
+	name, err := r.host.NextStore()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -385,7 +382,7 @@ func (r *replica) putBack(rb raftfsm.Rollback, seal func(engine.Store) error) (e
 	failpoint.Hit("cluster.rollback.opened")
 	if err = seal(store); err == nil {
 		failpoint.Hit("cluster.rollback.before-current")
-		err = datadir.WriteFileDurably(filepath.Join(r.dir, currentFile), []byte(name+"\n"))
+		err = r.host.SetCurrentStore(name)
 	}
 	if err != nil {
 		return nil, nil, errors.Join(err, store.Close())
@@ -394,7 +391,7 @@ func (r *replica) putBack(rb raftfsm.Rollback, seal func(engine.Store) error) (e
 	r.Logger.Info("rolled back", "checkpoint", rb.Checkpoint, "incarnation", uint64(rb.Incarnation))
 	old := filepath.Join(r.dir, live)
 	return store, func(s engine.Store) {
-		if err := errors.Join(s.Close(), r.node.remover.remove(old)); err != nil {
+		if err := errors.Join(s.Close(), r.node.host.Remove(old)); err != nil {
 			r.Logger.Warn("removing the replaced store", "error", err)
 		}
 	}, nil
@@ -402,7 +399,7 @@ func (r *replica) putBack(rb raftfsm.Rollback, seal func(engine.Store) error) (e
 
 // leadRollback does, as the shard's leader, what the phase of the rollback asks
 // for, and says when the shard has done its part.
-func (r *replica) leadRollback(v *meta.View, op *meta.Rollback, s *meta.RollbackShard) {
+func (r *Shard) leadRollback(v *meta.View, op *meta.Rollback, s *meta.RollbackShard) {
 	step := r.rollbackStep(v, op, s)
 	if step == nil {
 		return
@@ -417,7 +414,7 @@ func (r *replica) leadRollback(v *meta.View, op *meta.Rollback, s *meta.Rollback
 		state, err := step(ctx)
 		if err == nil && state != "" {
 			err = r.node.tellCheckpoint(ctx, op.Checkpoint, func(v *meta.View) (broadcast.Txn, error) {
-				return meta.ReportRollbackStateTxn(v, r.node.wallMs(), op.ID, r.ID, state)
+				return meta.ReportRollbackStateTxn(v, r.node.host.WallMs(), op.ID, r.ID, state)
 			})
 		}
 		if err != nil && r.Ctx.Err() == nil {
@@ -428,7 +425,7 @@ func (r *replica) leadRollback(v *meta.View, op *meta.Rollback, s *meta.Rollback
 
 // rollbackStep returns what the leader of the shard is to do now, nil if nothing.
 // It returns how far the shard is then.
-func (r *replica) rollbackStep(v *meta.View, op *meta.Rollback, s *meta.RollbackShard) func(context.Context) (meta.RollbackShardState, error) {
+func (r *Shard) rollbackStep(v *meta.View, op *meta.Rollback, s *meta.RollbackShard) func(context.Context) (meta.RollbackShardState, error) {
 	h := r.machine.Header()
 	command := func(state meta.RollbackShardState, cmd []byte) func(context.Context) (meta.RollbackShardState, error) {
 		return func(ctx context.Context) (meta.RollbackShardState, error) {
@@ -455,15 +452,15 @@ func (r *replica) rollbackStep(v *meta.View, op *meta.Rollback, s *meta.Rollback
 	return nil
 }
 
-func (r *replica) rollbackCommand(ctx context.Context, cmd []byte) error {
+func (r *Shard) rollbackCommand(ctx context.Context, cmd []byte) error {
 	failpoint.Hit("cluster.rollback.before-propose")
-	_, err := r.command(ctx, cmd)
+	_, err := r.host.Command(ctx, cmd)
 	return err
 }
 
 // proposeRollback proposes the rollback if a quorum of those who vote by now is
 // prepared, this replica among them. No member comes or goes meanwhile.
-func (r *replica) proposeRollback(ctx context.Context, op *meta.Rollback, s *meta.RollbackShard) error {
+func (r *Shard) proposeRollback(ctx context.Context, op *meta.Rollback, s *meta.RollbackShard) error {
 	if !r.rollback.members.TryLock() {
 		return fmt.Errorf("the members are being changed: %w", base.ErrNotReady)
 	}
@@ -493,7 +490,7 @@ func (r *replica) proposeRollback(ctx context.Context, op *meta.Rollback, s *met
 
 // leaveToPrepared hands the office to a voter that is prepared: this one is not,
 // and may not be for as long as the object store is away.
-func (r *replica) leaveToPrepared(ctx context.Context, voters []raft.Server, s *meta.RollbackShard) error {
+func (r *Shard) leaveToPrepared(ctx context.Context, voters []raft.Server, s *meta.RollbackShard) error {
 	for _, server := range voters {
 		if server.ID != raft.ServerID(r.Replica) && slices.Contains(s.Prepared, base.ReplicaID(server.ID)) {
 			if err := r.TransferTo(ctx, base.NodeID(server.Address)); err == nil {
@@ -505,7 +502,7 @@ func (r *replica) leaveToPrepared(ctx context.Context, voters []raft.Server, s *
 }
 
 // cutAfterRollback cuts the log of a replica that was rolled back.
-func (r *replica) cutAfterRollback() {
+func (r *Shard) cutAfterRollback() {
 	at := r.machine.Header().RollbackIndex
 	if at == 0 || r.rollback.cut.Load() >= at {
 		return
@@ -519,17 +516,17 @@ func (r *replica) cutAfterRollback() {
 	}
 	r.Spawn(func() {
 		defer r.snapping.Store(false)
-		if err := r.cutLogOnce(r.Ctx); err != nil && r.Ctx.Err() == nil {
+		if err := r.CutLogOnce(r.Ctx); err != nil && r.Ctx.Err() == nil {
 			r.Logger.Info("the log is not cut behind a rollback yet", "error", err)
 		}
 	})
 }
 
 // cutLog waits until the log of this replica begins behind its rollback.
-func (r *replica) cutLog(ctx context.Context) error {
+func (r *Shard) cutLog(ctx context.Context) error {
 	for r.rollback.cut.Load() < r.machine.Header().RollbackIndex {
 		if r.snapping.CompareAndSwap(false, true) {
-			err := r.cutLogOnce(ctx)
+			err := r.CutLogOnce(ctx)
 			r.snapping.Store(false)
 			if err != nil {
 				return err
@@ -539,18 +536,18 @@ func (r *replica) cutLog(ctx context.Context) error {
 			return nil
 		}
 		// There was a snapshot already, which has kept some of the log.
-		if _, err := r.command(ctx, raftfsm.AppendTick(nil, 0)); err != nil {
+		if _, err := r.host.Command(ctx, raftfsm.AppendTick(nil, 0)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// cutLogOnce takes a snapshot and keeps nothing of the log before it, unless there
+// CutLogOnce takes a snapshot and keeps nothing of the log before it, unless there
 // is nothing new to take one of.
-func (r *replica) cutLogOnce(ctx context.Context) error {
+func (r *Shard) CutLogOnce(ctx context.Context) error {
 	at := r.machine.Header().RollbackIndex
-	if err := r.flush(); err != nil {
+	if err := r.host.Flush(); err != nil {
 		return err
 	}
 	rc := r.Raft.ReloadableConfig()

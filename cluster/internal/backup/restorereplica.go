@@ -1,4 +1,4 @@
-package cluster
+package backup
 
 import (
 	"cmp"
@@ -24,13 +24,14 @@ import (
 	"github.com/keelstate/keelstate/snapshot"
 )
 
-func rangeOf(rec *meta.Shard) keygroup.Range {
+// RangeOf is the range of a shard record.
+func RangeOf(rec *meta.Shard) keygroup.Range {
 	return keygroup.Range{Lo: keygroup.Group(rec.Lo), Hi: keygroup.Group(rec.Hi)}
 }
 
-// sourcesOf are the shards of a checkpoint that have a part of a range. The one
+// SourcesOf are the shards of a checkpoint that have a part of a range. The one
 // that has most of it comes first: it is the one whose files are taken.
-func sourcesOf(c *snapshot.Checkpoint, rng keygroup.Range) []*snapshot.Shard {
+func SourcesOf(c *snapshot.Checkpoint, rng keygroup.Range) []*snapshot.Shard {
 	common := func(s *snapshot.Shard) int { return int(min(s.Range.Hi, rng.Hi)) - int(max(s.Range.Lo, rng.Lo)) }
 	var out []*snapshot.Shard
 	for i := range c.Shards {
@@ -42,24 +43,24 @@ func sourcesOf(c *snapshot.Checkpoint, rng keygroup.Range) []*snapshot.Shard {
 	return out
 }
 
-// seedOf is the seed of a new shard: nothing but a function of its sources, so
+// SeedOf is the seed of a new shard: nothing but a function of its sources, so
 // that every replica begins at the same place.
-func seedOf(c *snapshot.Checkpoint, rec *meta.Shard, spec meta.FoundingSpec) *meta.ShardSeed {
+func SeedOf(c *snapshot.Checkpoint, rec *meta.Shard, spec meta.FoundingSpec) *meta.ShardSeed {
 	var index, term uint64
-	for _, s := range sourcesOf(c, rangeOf(rec)) {
+	for _, s := range SourcesOf(c, RangeOf(rec)) {
 		index, term = max(index, s.Index), max(term, s.Term)
 	}
 	return meta.NewShardSeed(index, term, spec, rec.Replicas)
 }
 
-// restoredFrom is the `_metadata` of the checkpoint that the cluster is founded
+// RestoredFrom is the `_metadata` of the checkpoint that the cluster is founded
 // with; it is kept until the founding has ended.
-func (n *Node) restoredFrom(ctx context.Context, r *meta.FoundingRestore) (*snapshot.Checkpoint, error) {
+func (n *Manager) RestoredFrom(ctx context.Context, r *meta.FoundingRestore) (*snapshot.Checkpoint, error) {
 	if c := n.restoring.Load(); c != nil {
 		return c, nil
 	}
 	if n.opts.Objects == nil {
-		return nil, errNoObjectStore()
+		return nil, ErrNoObjectStore()
 	}
 	c, _, err := snapshot.ReadCheckpoint(ctx, n.opts.Objects, r.Key, r.SHA256)
 	if err != nil {
@@ -69,8 +70,11 @@ func (n *Node) restoredFrom(ctx context.Context, r *meta.FoundingRestore) (*snap
 	return c, nil
 }
 
-// restoredStates is what a checkpoint gives to the metadata of the new cluster.
-func restoredStates(c *snapshot.Checkpoint) meta.RestoredStates {
+// EndRestore drops the metadata that RestoredFrom keeps.
+func (n *Manager) EndRestore() { n.restoring.Store(nil) }
+
+// RestoredStates is what a checkpoint gives to the metadata of the new cluster.
+func RestoredStates(c *snapshot.Checkpoint) meta.RestoredStates {
 	var want meta.RestoredStates
 	for _, k := range c.Keyspaces {
 		want.Keyspaces = append(want.Keyspaces, meta.Keyspace{Name: k.Name, KeyType: k.KeyType})
@@ -89,9 +93,9 @@ func restoredStates(c *snapshot.Checkpoint) meta.RestoredStates {
 	return want
 }
 
-// restoreStates declares what the checkpoint declares, before shards are placed.
-func (n *Node) restoreStates(ctx context.Context, s *system.System, c *snapshot.Checkpoint) error {
-	want := restoredStates(c)
+// RestoreStates declares what the checkpoint declares, before shards are placed.
+func (n *Manager) RestoreStates(ctx context.Context, s *system.System, c *snapshot.Checkpoint) error {
+	want := RestoredStates(c)
 	for more := true; more; {
 		_, err := s.Update(ctx, func(v *meta.View) (broadcast.Txn, error) {
 			txn, err := meta.RestoreStatesTxn(v, want)
@@ -120,11 +124,11 @@ const storeFetches = 8
 // each reads again what was fetched before.
 const seedPause = 3 * time.Second
 
-// seed makes the first replica of a shard that comes from a checkpoint: it ends
+// Seed makes the first replica of a shard that comes from a checkpoint: it ends
 // with a snapshot in the snapshot store, of which the restart rules make the store
 // (checkRestart). Until that is there, and it comes by one rename, the replica has
 // promised nothing: whatever a crash leaves is built again.
-func (r *replica) seed(rec *meta.Shard, self meta.Replica) error {
+func (r *Shard) Seed(rec *meta.Shard, self meta.Replica) error {
 	if rec.Seed == nil || self.Generation != 1 {
 		return nil
 	}
@@ -151,7 +155,7 @@ func (r *replica) seed(rec *meta.Shard, self meta.Replica) error {
 	switch {
 	case r.Guard.HighestTerm() > rec.Seed.Term:
 		return fmt.Errorf("term %d is known, the snapshot with which the replica began is gone: %w", r.Guard.HighestTerm(), base.ErrDamaged)
-	case !founding(v) || spec.Restore == nil:
+	case !v.FoundingUnderWay() || spec.Restore == nil:
 		// The checkpoint belongs to somebody else, who may have deleted it by now.
 		return fmt.Errorf("the replica was not restored before the cluster was founded: %w", base.ErrDamaged)
 	}
@@ -168,7 +172,7 @@ func (r *replica) seed(rec *meta.Shard, self meta.Replica) error {
 		r.node.noteRestore(problem, err.Error())
 		return why
 	}
-	failed.note(r.ID, nil, "")
+	_ = failed.note(r.ID, nil, "")
 	r.node.noteRestore(problem, "")
 	r.Logger.Info("restored from a checkpoint", "checkpoint", spec.Restore.Key, "index", rec.Seed.Index, "took", time.Since(start))
 	return nil
@@ -176,8 +180,8 @@ func (r *replica) seed(rec *meta.Shard, self meta.Replica) error {
 
 // noteRestore tells the operator, through the founding, what a replica waits for;
 // without a text that it does not wait any more.
-func (n *Node) noteRestore(who, text string) {
-	s := n.system.Load()
+func (n *Manager) noteRestore(who, text string) {
+	s := n.system()
 	v, err := s.View()
 	if err != nil || n.ctx.Err() != nil {
 		return
@@ -191,36 +195,36 @@ func (n *Node) noteRestore(who, text string) {
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, system.ProposeTimeout)
 	defer cancel()
-	if err := n.advance(ctx, s, op, op.Phase, text); err != nil && n.ctx.Err() == nil {
+	if err := n.host.Advance(ctx, s, op, op.Phase, text); err != nil && n.ctx.Err() == nil {
 		n.logger.Debug("noting what a restore waits for", "error", err)
 	}
 }
 
 // seedDir is where a replica is made of a checkpoint.
-func (r *replica) seedDir() string { return filepath.Join(r.dir, "restore") }
+func (r *Shard) seedDir() string { return filepath.Join(r.dir, "restore") }
 
-func (r *replica) removeLeftOfSeed() {
-	if err := r.node.remover.remove(r.seedDir()); err != nil {
+func (r *Shard) removeLeftOfSeed() {
+	if err := r.node.host.Remove(r.seedDir()); err != nil {
 		r.Logger.Warn("removing what a restore left", "error", err)
 	}
 }
 
 // buildSeed fetches the sources, makes a store of them, and makes that the
 // replica's first snapshot.
-func (r *replica) buildSeed(ctx context.Context, operation uint64, rec *meta.Shard, spec meta.FoundingSpec, floor uint64) error {
+func (r *Shard) buildSeed(ctx context.Context, operation uint64, rec *meta.Shard, spec meta.FoundingSpec, floor uint64) error {
 	failpoint.Hit("cluster.restore.begin")
 	voters, err := rec.Seed.Voters(spec)
 	if err != nil {
 		return err
 	}
-	c, err := r.node.restoredFrom(ctx, spec.Restore)
+	c, err := r.node.RestoredFrom(ctx, spec.Restore)
 	if err != nil {
 		return err
 	}
 	if err := datadir.MakeDirs(r.node.opts.DataDir, r.seedDir()); err != nil {
 		return err
 	}
-	fetched, err := r.fetchSources(ctx, operation, c, sourcesOf(c, r.rng))
+	fetched, err := r.fetchSources(ctx, operation, c, SourcesOf(c, r.rng))
 	if err != nil {
 		return err
 	}
@@ -260,7 +264,7 @@ type fetchedSource struct {
 
 // fetchSources brings the files of the sources here; what an earlier attempt has
 // brought is taken.
-func (r *replica) fetchSources(ctx context.Context, operation uint64, c *snapshot.Checkpoint, sources []*snapshot.Shard) ([]fetchedSource, error) {
+func (r *Shard) fetchSources(ctx context.Context, operation uint64, c *snapshot.Checkpoint, sources []*snapshot.Shard) ([]fetchedSource, error) {
 	out := make([]fetchedSource, len(sources))
 	keep := map[string]bool{}
 	for i, s := range sources {
@@ -272,7 +276,7 @@ func (r *replica) fetchSources(ctx context.Context, operation uint64, c *snapsho
 		keep[name] = true
 		out[i] = fetchedSource{manifest: m, dir: filepath.Join(r.seedDir(), name)}
 	}
-	if err := datadir.RemoveExcept(r.seedDir(), r.node.remover.remove, func(name string) bool { return keep[name] }); err != nil {
+	if err := datadir.RemoveExcept(r.seedDir(), r.node.host.Remove, func(name string) bool { return keep[name] }); err != nil {
 		return nil, fmt.Errorf("removing what an earlier restore left: %w", err)
 	}
 	var due int64
@@ -283,7 +287,7 @@ func (r *replica) fetchSources(ctx context.Context, operation uint64, c *snapsho
 	for _, f := range out {
 		all := f.manifest.FetchManifest()
 		err := snapshot.Fetch(ctx, r.storeSource(all), all, f.dir,
-			snapshot.FetchOptions{Parallel: storeFetches, Hashes: r.snaps.hashes, Progress: progress.note})
+			snapshot.FetchOptions{Parallel: storeFetches, Hashes: r.hashes, Progress: progress.note})
 		if err != nil {
 			return nil, fmt.Errorf("fetching shard %s of the checkpoint: %w", f.manifest.Group, err)
 		}
@@ -294,7 +298,7 @@ func (r *replica) fetchSources(ctx context.Context, operation uint64, c *snapsho
 // openSources opens copies of the sources, each as the shard was at the barrier. If
 // it fails the stores that it returns
 // are open as well.
-func (r *replica) openSources(ctx context.Context, sources []fetchedSource) ([]engine.Store, error) {
+func (r *Shard) openSources(ctx context.Context, sources []fetchedSource) ([]engine.Store, error) {
 	var stores []engine.Store
 	for i, f := range sources {
 		dir := filepath.Join(r.seedDir(), fmt.Sprintf("source-%d", i))
@@ -316,7 +320,7 @@ func (r *replica) openSources(ctx context.Context, sources []fetchedSource) ([]e
 // publishSeed makes an assembled store, which it closes, the replica's first
 // snapshot. The term is durable before: a log that goes on behind a snapshot never
 // has a lower term than the snapshot.
-func (r *replica) publishSeed(ctx context.Context, store engine.Store, seed *meta.ShardSeed, voters raft.Configuration) error {
+func (r *Shard) publishSeed(ctx context.Context, store engine.Store, seed *meta.ShardSeed, voters raft.Configuration) error {
 	machine, err := raftfsm.Open(store, raftfsm.Options{OnFatal: func(error) {}})
 	if err != nil {
 		return errors.Join(err, store.Close())
@@ -325,7 +329,7 @@ func (r *replica) publishSeed(ctx context.Context, store engine.Store, seed *met
 	if err := errors.Join(store.Checkpoint(cut), machine.Close()); err != nil {
 		return fmt.Errorf("taking a checkpoint of the restored shard: %w", err)
 	}
-	raw, err := r.snaps.stage(ctx, cut, manifestOf(header, r.node.opts.Driver.Name()))
+	raw, err := r.snaps.Stage(ctx, cut, ManifestOf(header, r.node.opts.Driver.Name()))
 	if err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-package cluster
+package backup
 
 import (
 	"context"
@@ -48,13 +48,13 @@ type linkedCheckpoints struct {
 	removing bool
 }
 
-func (r *replica) linkedDir(number uint64) string {
+func (r *Shard) linkedDir(number uint64) string {
 	return filepath.Join(r.dir, linkedPrefix+strconv.FormatUint(number, 10))
 }
 
 // linkBarrier keeps what the store holds at a barrier. It is called on the apply
 // goroutine, which waits for a short flush; what takes time is done beside it.
-func (r *replica) linkBarrier(b raftfsm.Barrier) {
+func (r *Shard) linkBarrier(b raftfsm.Barrier) {
 	if !r.node.opts.CheckpointLocalLinks || b.Missed() || r.node.linksNothing(b.Number) {
 		return
 	}
@@ -83,9 +83,9 @@ func (r *replica) linkBarrier(b raftfsm.Barrier) {
 			l.mu.Unlock()
 		}()
 		err := finish()
-		m := manifestOf(header, r.node.opts.Driver.Name())
+		m := ManifestOf(header, r.node.opts.Driver.Name())
 		if err == nil {
-			m.Files, err = snapshot.HashFiles(r.Ctx, files, r.snaps.hashes)
+			m.Files, err = snapshot.HashFiles(r.Ctx, files, r.hashes)
 		}
 		var raw []byte
 		if err == nil {
@@ -106,7 +106,7 @@ func (r *replica) linkBarrier(b raftfsm.Barrier) {
 
 // linksNothing says that nobody will want what is held at a barrier: by what the node
 // knows the checkpoint has ended and is not kept, or is a savepoint.
-func (n *Node) linksNothing(number uint64) bool {
+func (n *Manager) linksNothing(number uint64) bool {
 	v, err := n.metaView()
 	if err != nil || v.NextCheckpoint() <= number {
 		return false // it is not known yet
@@ -121,7 +121,7 @@ func keepsLinks(c *meta.Checkpoint) bool {
 
 // beginLinks fixes the present instant. What an attempt before a crash has left of
 // the same barrier goes.
-func (r *replica) beginLinks(dir, files string) (finish func() error, err error) {
+func (r *Shard) beginLinks(dir, files string) (finish func() error, err error) {
 	if err := errors.Join(os.RemoveAll(dir), datadir.MakeDirs(r.node.opts.DataDir, dir)); err != nil {
 		return nil, err
 	}
@@ -135,7 +135,7 @@ func (r *replica) beginLinks(dir, files string) (finish func() error, err error)
 
 // removeEndedLinks removes what is kept for checkpoints that are not kept any more.
 // The checkpoint loop calls it.
-func (r *replica) removeEndedLinks(v *meta.View) {
+func (r *Shard) removeEndedLinks(v *meta.View) {
 	l := &r.linked
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -170,10 +170,10 @@ func (r *replica) removeEndedLinks(v *meta.View) {
 
 // removeLinks removes what is kept for checkpoints. It takes its time beside the
 // checkpoint loop, and without the lock, for which the apply goroutine waits.
-func (r *replica) removeLinks(gone []uint64) {
+func (r *Shard) removeLinks(gone []uint64) {
 	var left []uint64
 	for _, n := range gone {
-		if err := r.node.remover.remove(r.linkedDir(n)); err != nil {
+		if err := r.node.host.Remove(r.linkedDir(n)); err != nil {
 			r.Logger.Warn("removing what a checkpoint kept", "checkpoint", n, "error", err)
 			left = append(left, n)
 		}
@@ -219,7 +219,7 @@ func openAt(path string, offset int64) (io.ReadCloser, error) {
 // of the cut which the checkpoint's uploader has reported; m is what it keeps. Every
 // file is read and compared before it is linked, since it has lain on the disk, unless
 // this process has read it lately.
-func (r *replica) prepareFromLinks(ctx context.Context, op *meta.Rollback, cut *meta.ShardReport) (m *snapshot.Manifest, err error) {
+func (r *Shard) prepareFromLinks(ctx context.Context, op *meta.Rollback, cut *meta.ShardReport) (m *snapshot.Manifest, err error) {
 	from := r.linkedDir(op.Checkpoint)
 	m, err = readPrepared(from)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -239,7 +239,7 @@ func (r *replica) prepareFromLinks(ctx context.Context, op *meta.Rollback, cut *
 	progress := r.node.fetches.begin(fetchKey{r.ID, op.ID}, m.Bytes(), r.metrics)
 	src := linkedSource{dir: kept, stored: r.storedFiles(m, nil)}
 	err = snapshot.Fetch(ctx, src, m, files, snapshot.FetchOptions{Parallel: storeFetches / maxPreparing, ReuseDirs: []string{kept},
-		Read: r.snaps.hashes, ReadWithin: linksBelieved, Progress: progress.note})
+		Read: r.hashes, ReadWithin: linksBelieved, Progress: progress.note})
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("using what is kept of checkpoint %d: %w", op.Checkpoint, err), os.RemoveAll(files))
 	}

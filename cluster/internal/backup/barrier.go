@@ -1,4 +1,4 @@
-package cluster
+package backup
 
 import (
 	"context"
@@ -24,11 +24,11 @@ const (
 	maxBarrierLead = 16
 )
 
-// seeBarrier lets the shard pass the barrier that a client has seen elsewhere,
+// SeeBarrier lets the shard pass the barrier that a client has seen elsewhere,
 // before what the client asks for now: a checkpoint that does not hold the cause
 // does not hold the effect either. It returns when the barrier is in the log in
 // front of everything that is proposed from now on.
-func (r *replica) seeBarrier(ctx context.Context, seen uint64) error {
+func (r *Shard) SeeBarrier(ctx context.Context, seen uint64) error {
 	if seen <= r.machine.Header().Barrier {
 		return nil
 	}
@@ -53,18 +53,18 @@ func (r *replica) seeBarrier(ctx context.Context, seen uint64) error {
 
 // knowCheckpoint returns metadata by which a barrier that a client has seen is to
 // be judged, nil if there never was such a checkpoint: the system group knows, and
-// what it says counts. Where it does not answer within metadataWait, a number that
+// what it says counts. Where it does not answer within MetadataWait, a number that
 // is near is believed, so that writes go on; one that is far is base.ErrNotReady.
 // A checkpoint that waits for participants has no barrier yet: no shard has passed
 // it, and nobody can have seen it.
-func (n *Node) knowCheckpoint(ctx context.Context, number uint64) (*meta.View, error) {
+func (n *Manager) knowCheckpoint(ctx context.Context, number uint64) (*meta.View, error) {
 	v, err := n.metaView()
 	if err != nil || v.PassedBarrier() >= number {
 		return v, err
 	}
-	asking, cancel := context.WithTimeout(ctx, metadataWait)
+	asking, cancel := context.WithTimeout(ctx, n.opts.MetadataWait)
 	defer cancel()
-	newest, err := n.system.Load().Sync(asking)
+	newest, err := n.system().Sync(asking)
 	if err == nil {
 		if newest.PassedBarrier() < number {
 			return nil, nil
@@ -85,7 +85,7 @@ func (n *Node) knowCheckpoint(ctx context.Context, number uint64) (*meta.View, e
 // passed without taking part, and so is one that waits for participants by the
 // view: the checkpoint fails, whether that is how it stands or the view is old
 // (ME11 of package meta). Who calls it holds passing.
-func (r *replica) pass(ctx context.Context, v *meta.View, number uint64) error {
+func (r *Shard) pass(ctx context.Context, v *meta.View, number uint64) error {
 	b := raftfsm.Barrier{Number: number, Epoch: r.machine.Header().Epoch}
 	if number <= v.PassedBarrier() {
 		c, s := v.Checkpoint(number), v.CheckpointShard(number, r.ID)
@@ -95,7 +95,7 @@ func (r *replica) pass(ctx context.Context, v *meta.View, number uint64) error {
 		b.Epoch, b.Attempt, b.Uploader = s.Epoch, s.Attempt, s.Uploader
 	}
 	failpoint.Hit("cluster.barrier.before-propose")
-	_, err := r.command(ctx, raftfsm.AppendBarrier(nil, b))
+	_, err := r.host.Command(ctx, raftfsm.AppendBarrier(nil, b))
 	switch {
 	case errors.Is(err, base.ErrConflict):
 		return nil // it was passed
@@ -106,9 +106,9 @@ func (r *replica) pass(ctx context.Context, v *meta.View, number uint64) error {
 	return err
 }
 
-// barrierPassed is called by the state machine, on the apply goroutine, with the
+// BarrierPassed is called by the state machine, on the apply goroutine, with the
 // store at exactly the barrier.
-func (r *replica) barrierPassed(b raftfsm.Barrier) {
+func (r *Shard) BarrierPassed(b raftfsm.Barrier) {
 	defer r.passedBarrier.Store(b.Number)
 	r.linkBarrier(b)
 	switch {
@@ -116,7 +116,7 @@ func (r *replica) barrierPassed(b raftfsm.Barrier) {
 		r.Logger.Warn("the shard passed the barrier of a checkpoint that this node had not heard of; the checkpoint fails", "checkpoint", b.Number)
 		r.Spawn(func() {
 			_ = r.node.tellCheckpoint(r.Ctx, b.Number, func(v *meta.View) (broadcast.Txn, error) {
-				return meta.FailCheckpointTxn(v, r.node.wallMs(), b.Number, fmt.Sprintf("shard %s missed the barrier", r.ID))
+				return meta.FailCheckpointTxn(v, r.node.host.WallMs(), b.Number, fmt.Sprintf("shard %s missed the barrier", r.ID))
 			})
 		})
 	case b.Uploader == r.node.opts.NodeID:
@@ -126,7 +126,7 @@ func (r *replica) barrierPassed(b raftfsm.Barrier) {
 
 // attendCheckpoint does what the running checkpoint, if one runs, asks of this
 // replica: to flush, to pass the barrier, to say that its upload is lost.
-func (r *replica) attendCheckpoint(c *meta.Checkpoint, s *meta.CheckpointShard) {
+func (r *Shard) attendCheckpoint(c *meta.Checkpoint, s *meta.CheckpointShard) {
 	passed := r.machine.Header().Barrier >= c.Number
 	if r.node.opts.CheckpointLocalLinks && !c.Savepoint && !passed && s.Uploader != r.node.opts.NodeID {
 		r.flushForLinks(s)
@@ -175,7 +175,7 @@ func (r *replica) attendCheckpoint(c *meta.Checkpoint, s *meta.CheckpointShard) 
 
 // waitedForFlush says whether the uploader has had time enough to flush. Only
 // the checkpoint loop calls it.
-func (r *replica) waitedForFlush(attempt uint64) bool {
+func (r *Shard) waitedForFlush(attempt uint64) bool {
 	if r.flushWait.attempt != attempt {
 		r.flushWait.attempt, r.flushWait.since = attempt, time.Now()
 	}

@@ -1,4 +1,4 @@
-package cluster
+package backup
 
 import (
 	"context"
@@ -119,20 +119,20 @@ func (c *changelog) announced(prior uint64) *lineage {
 }
 
 // beginChangelog makes files that an attempt has stored the base of what follows.
-func (r *replica) beginChangelog(cp *meta.Checkpoint, attempt uint64, m *snapshot.Manifest, h *raftfsm.Header) {
+func (r *Shard) beginChangelog(cp *meta.Checkpoint, attempt uint64, m *snapshot.Manifest, h *raftfsm.Header) {
 	switch {
 	case cp == nil || cp.Savepoint: // its files are not for others
 	case !cp.Changelog:
 		r.changelog.set(nil)
 	default:
 		r.changelog.set(&lineage{base: m, attempt: attempt, dropped: h.Dropped})
-		r.metrics.materialised()
+		r.metrics.Materialised()
 	}
 }
 
 // planChangelog says whether this attempt is to store the log, and nothing has to be
 // flushed for it. It is asked when the checkpoint is announced.
-func (r *replica) planChangelog(cp *meta.Checkpoint, s *meta.CheckpointShard) bool {
+func (r *Shard) planChangelog(cp *meta.Checkpoint, s *meta.CheckpointShard) bool {
 	if !cp.Changelog || cp.Savepoint || r.node.opts.Objects == nil {
 		return false
 	}
@@ -164,7 +164,7 @@ func (r *replica) planChangelog(cp *meta.Checkpoint, s *meta.CheckpointShard) bo
 }
 
 // tooLong says why files are to be stored though the log could be.
-func (r *replica) tooLong(l *lineage) string {
+func (r *Shard) tooLong(l *lineage) string {
 	if size := l.bytes() + int64(r.Log.BytesFrom(l.next())); size > max(r.node.opts.ChangelogMaterializeBytes, l.base.Bytes()/2) {
 		return fmt.Sprintf("the log has %d bytes", size)
 	}
@@ -176,7 +176,7 @@ func (r *replica) tooLong(l *lineage) string {
 
 // cannotGoOn says why the log does not lead from the lineage to where the shard is,
 // or cannot be replayed.
-func (r *replica) cannotGoOn(l *lineage, h *raftfsm.Header) string {
+func (r *Shard) cannotGoOn(l *lineage, h *raftfsm.Header) string {
 	b := l.base
 	switch {
 	case b.Group != h.Group || b.Birth != h.Birth || b.Incarnation != h.Incarnation || b.Epoch != h.Epoch || b.Range != h.Range:
@@ -204,7 +204,7 @@ func (r *replica) cannotGoOn(l *lineage, h *raftfsm.Header) string {
 // barrier, nil if it has to store files. It is called on the apply goroutine, with
 // the store at the barrier: what is stored ahead ends in front of it, for nothing
 // gets to the lineage from here on.
-func (r *replica) cutChangelog(b raftfsm.Barrier, h *raftfsm.Header) *lineage {
+func (r *Shard) cutChangelog(b raftfsm.Barrier, h *raftfsm.Header) *lineage {
 	r.changelog.mu.Lock()
 	defer r.changelog.mu.Unlock()
 	l := r.changelog.lineage
@@ -219,7 +219,7 @@ func (r *replica) cutChangelog(b raftfsm.Barrier, h *raftfsm.Header) *lineage {
 
 // uploadChangelog stores the log up to the barrier, and a manifest. If that is not
 // possible the checkpoint fails, and the next one stores files.
-func (r *replica) uploadChangelog(ctx context.Context, c *cut, v *meta.View, start time.Time) (err error) {
+func (r *Shard) uploadChangelog(ctx context.Context, c *cut, v *meta.View, start time.Time) (err error) {
 	defer func() {
 		if err != nil && ctx.Err() == nil {
 			r.changelog.set(nil)
@@ -245,7 +245,7 @@ func (r *replica) uploadChangelog(ctx context.Context, c *cut, v *meta.View, sta
 	if err := failpoint.Err("cluster.upload.segments"); err != nil {
 		return err
 	}
-	m := manifestOf(c.header, r.node.opts.Driver.Name())
+	m := ManifestOf(c.header, r.node.opts.Driver.Name())
 	m.Files = slices.Clone(next.base.Files)
 	m.Changelog = &snapshot.Changelog{Base: next.base.Cut(), Digest: c.digest, Segments: next.segments}
 	up, err := snapshot.UploadChangelog(ctx, m, fresh, o)
@@ -262,13 +262,13 @@ func (r *replica) uploadChangelog(ctx context.Context, c *cut, v *meta.View, sta
 		return err
 	}
 	r.changelog.set(next)
-	r.metrics.changelog(up.NewBytes, len(fresh))
+	r.metrics.Changelog(up.NewBytes, len(fresh))
 	return nil
 }
 
 // segments gives the entries from an index on up to the header's, all of which were
 // applied and so are committed, in segments.
-func (r *replica) segments(from uint64, h *raftfsm.Header) iter.Seq2[*snapshot.Segment, error] {
+func (r *Shard) segments(from uint64, h *raftfsm.Header) iter.Seq2[*snapshot.Segment, error] {
 	return func(yield func(*snapshot.Segment, error) bool) {
 		for from <= h.AppliedIndex {
 			s, _, err := r.segment(from, h)
@@ -281,7 +281,7 @@ func (r *replica) segments(from uint64, h *raftfsm.Header) iter.Seq2[*snapshot.S
 }
 
 // segment is the first of segments; full says that no entry belongs to it any more.
-func (r *replica) segment(from uint64, h *raftfsm.Header) (s *snapshot.Segment, full bool, err error) {
+func (r *Shard) segment(from uint64, h *raftfsm.Header) (s *snapshot.Segment, full bool, err error) {
 	s = &snapshot.Segment{Group: h.Group, Birth: h.Birth, Incarnation: h.Incarnation, First: from}
 	for size := 0; from <= h.AppliedIndex && !full; from++ {
 		var e raft.Log
@@ -306,7 +306,7 @@ func (r *replica) segment(from uint64, h *raftfsm.Header) (s *snapshot.Segment, 
 // only looks whether the store is what it must be. A store that it fails for is of
 // no use any more.
 func replayChangelog(ctx context.Context, store engine.Store, m *snapshot.Manifest, dir string) error {
-	if err := holds(store, m.BaseManifest()); err != nil || m.Changelog == nil {
+	if err := Holds(store, m.BaseManifest()); err != nil || m.Changelog == nil {
 		return err
 	}
 	batches := func(yield func([]raftfsm.Entry, error) bool) {
@@ -330,7 +330,7 @@ func replayChangelog(ctx context.Context, store engine.Store, m *snapshot.Manife
 // materialise makes, of the base and the log in a directory, the files that the
 // shard would have had, and describes them. What an earlier attempt has left half
 // done is made again.
-func (r *replica) materialise(ctx context.Context, dir, files string, m *snapshot.Manifest) (*snapshot.Manifest, error) {
+func (r *Shard) materialise(ctx context.Context, dir, files string, m *snapshot.Manifest) (*snapshot.Manifest, error) {
 	fetched, replay := filepath.Join(dir, preparedBase), filepath.Join(dir, "replay")
 	if err := errors.Join(os.RemoveAll(replay), os.RemoveAll(files)); err != nil {
 		return nil, err
@@ -350,7 +350,7 @@ func (r *replica) materialise(ctx context.Context, dir, files string, m *snapsho
 	}
 	made := *m
 	made.Changelog = nil
-	if made.Files, err = snapshot.HashFiles(ctx, files, r.snaps.hashes); err != nil {
+	if made.Files, err = snapshot.HashFiles(ctx, files, r.hashes); err != nil {
 		return nil, err
 	}
 	return &made, errors.Join(os.RemoveAll(replay), os.RemoveAll(fetched))

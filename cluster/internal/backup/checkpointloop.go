@@ -1,11 +1,9 @@
-package cluster
+package backup
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -22,22 +20,22 @@ const (
 	// maxSteps bounds the steps of the coordinator between two looks at what the
 	// replicas of this node have to do.
 	maxSteps = 16
-	// storeTimeout bounds one piece of the coordinator's work at the object store.
-	storeTimeout = 5 * time.Minute
+	// StoreTimeout bounds one piece of the coordinator's work at the object store.
+	StoreTimeout = 5 * time.Minute
 	// maxManifestLooks bounds the manifests that are looked for at once.
 	maxManifestLooks = 8
 	// sweepInterval is the time between two searches for orphans.
 	sweepInterval = time.Hour
 )
 
-// checkpointLoop does what the running checkpoint asks of this node's replicas,
+// CheckpointLoop does what the running checkpoint asks of this node's replicas,
 // and leads the checkpoints while this node leads the system group.
-func (n *Node) checkpointLoop() {
+func (n *Manager) CheckpointLoop() {
 	lead := &checkpointLead{node: n, done: make(chan func()), start: time.Now()}
 	timer := time.NewTimer(n.opts.CheckInterval)
 	defer timer.Stop()
 	for {
-		changed := n.changes.wait()
+		changed := n.host.Changed()
 		if v, err := n.metaView(); err == nil && v.Cluster() != nil {
 			n.attendCheckpoints(v)
 			n.attendRollbacks(v)
@@ -57,13 +55,11 @@ func (n *Node) checkpointLoop() {
 
 // attendCheckpoints gives up what belongs to checkpoints that have ended, and has
 // the replicas do their part of the one that runs.
-func (n *Node) attendCheckpoints(v *meta.View) {
+func (n *Manager) attendCheckpoints(v *meta.View) {
 	n.uploads.keep(v.OldestRunningAttempt())
-	n.mu.Lock()
-	replicas := slices.Collect(maps.Values(n.mu.replicas))
-	n.mu.Unlock()
+	replicas := n.host.Shards()
 	for _, r := range replicas {
-		if r.damage.Load() == nil && r.Raft != nil {
+		if !r.host.Damaged() && r.Raft != nil {
 			r.attendChangelog(v)
 		}
 	}
@@ -75,7 +71,7 @@ func (n *Node) attendCheckpoints(v *meta.View) {
 		s := v.CheckpointShard(c.Number, r.ID)
 		switch {
 		case s == nil:
-		case r.damage.Load() != nil:
+		case r.host.Damaged():
 			n.missFromCheckpoint(r, c, s)
 		case r.Raft != nil:
 			r.attendCheckpoint(c, s)
@@ -84,11 +80,11 @@ func (n *Node) attendCheckpoints(v *meta.View) {
 }
 
 // missFromCheckpoint fails a checkpoint for which a damaged replica was to upload.
-func (n *Node) missFromCheckpoint(r *replica, c *meta.Checkpoint, s *meta.CheckpointShard) {
+func (n *Manager) missFromCheckpoint(r *Shard, c *meta.Checkpoint, s *meta.CheckpointShard) {
 	if s.Uploader != n.opts.NodeID || s.State == meta.CheckpointShardUploaded || !r.telling.CompareAndSwap(false, true) {
 		return
 	}
-	n.spawn(func() { // the replica may not be running
+	n.host.Spawn(func() { // the replica may not be running
 		defer r.telling.Store(false)
 		n.failUpload(n.ctx, c.Number, r.ID, s.Attempt, "the replica of the uploader is damaged; it is rebuilt from its peers")
 	})
@@ -97,7 +93,7 @@ func (n *Node) missFromCheckpoint(r *replica, c *meta.Checkpoint, s *meta.Checkp
 // checkpointLead is the coordinator of checkpoints on this node. It belongs to
 // the checkpoint loop; what it has done at the object store comes back on done.
 type checkpointLead struct {
-	node        *Node
+	node        *Manager
 	start       time.Time
 	coordinator *checkpoint.Coordinator // nil while this node does not lead
 	term        uint64
@@ -107,7 +103,7 @@ type checkpointLead struct {
 func (l *checkpointLead) now() time.Duration { return time.Since(l.start) }
 
 // checkpointConfig is how this node, as the leader, takes checkpoints.
-func (n *Node) checkpointConfig() checkpoint.Config {
+func (n *Manager) checkpointConfig() checkpoint.Config {
 	c := checkpoint.Config{Interval: n.opts.CheckpointInterval, Retain: n.opts.CheckpointRetain, Timeout: n.opts.CheckpointTimeout,
 		Changelog: n.opts.CheckpointChangelog, SweepInterval: sweepInterval}
 	if n.opts.Objects == nil {
@@ -116,14 +112,14 @@ func (n *Node) checkpointConfig() checkpoint.Config {
 	return c
 }
 
-func (n *Node) checkpointInput(v *meta.View, now time.Duration) checkpoint.Input {
-	alive := n.alive()
-	return checkpoint.Input{Config: n.checkpointConfig(), View: v, Now: now, WallMs: n.wallMs(),
-		Alive: func(id base.NodeID) bool { return alive[id] }, Leader: n.leaderHint}
+func (n *Manager) checkpointInput(v *meta.View, now time.Duration) checkpoint.Input {
+	alive := n.host.Alive()
+	return checkpoint.Input{Config: n.checkpointConfig(), View: v, Now: now, WallMs: n.host.WallMs(),
+		Alive: func(id base.NodeID) bool { return alive[id] }, Leader: n.host.LeaderHint}
 }
 
 // checkpointSpec is what a checkpoint that is started now is to be like.
-func (n *Node) checkpointSpec(v *meta.View, automatic bool) meta.CheckpointSpec {
+func (n *Manager) checkpointSpec(v *meta.View, automatic bool) meta.CheckpointSpec {
 	in := n.checkpointInput(v, 0)
 	return checkpoint.Spec(&in, automatic)
 }
@@ -132,7 +128,7 @@ func (n *Node) checkpointSpec(v *meta.View, automatic bool) meta.CheckpointSpec 
 func (l *checkpointLead) step() {
 	n := l.node
 	for range maxSteps {
-		s := n.system.Load()
+		s := n.system()
 		o, err := s.Leading()
 		if err != nil {
 			l.coordinator = nil
@@ -188,8 +184,8 @@ func (l *checkpointLead) propose(s *system.System, a checkpoint.Action) bool {
 // and reports to the coordinator that asked.
 func (l *checkpointLead) work(v *meta.View, a checkpoint.Action) {
 	n, c := l.node, l.coordinator
-	n.spawn(func() {
-		ctx, cancel := context.WithTimeout(n.ctx, storeTimeout)
+	n.host.Spawn(func() {
+		ctx, cancel := context.WithTimeout(n.ctx, StoreTimeout)
 		defer cancel()
 		var report func()
 		switch a.Kind {
@@ -215,7 +211,7 @@ func (l *checkpointLead) work(v *meta.View, a checkpoint.Action) {
 	})
 }
 
-func (n *Node) warnStore(what string, err error) {
+func (n *Manager) warnStore(what string, err error) {
 	if err != nil && n.ctx.Err() == nil {
 		n.logger.Warn("checkpoints: "+what, "error", err)
 	}
@@ -223,13 +219,13 @@ func (n *Node) warnStore(what string, err error) {
 
 // storeMetadata makes the `_metadata` of a checkpoint durable. Where a former
 // leader has stored it already it is taken if it is of the same cut.
-func (n *Node) storeMetadata(ctx context.Context, v *meta.View, number uint64) (sum [32]byte, size int64, err error) {
+func (n *Manager) storeMetadata(ctx context.Context, v *meta.View, number uint64) (sum [32]byte, size int64, err error) {
 	if n.opts.Objects == nil {
-		return sum, 0, errNoObjectStore()
+		return sum, 0, ErrNoObjectStore()
 	}
 	m, err := checkpoint.Metadata(v, number)
 	if err == nil {
-		m.Broadcast, m.Operator, err = n.system.Load().NonKeyed.Sections(v, number)
+		m.Broadcast, m.Operator, err = n.system().NonKeyed.Sections(v, number)
 	}
 	if err != nil {
 		return sum, 0, err
@@ -245,7 +241,7 @@ func (n *Node) storeMetadata(ctx context.Context, v *meta.View, number uint64) (
 
 // findManifests looks for what the uploaders say they have stored. A node that has
 // another store than they would complete a checkpoint that lies in no one place.
-func (n *Node) findManifests(ctx context.Context, m *snapshot.Checkpoint) error {
+func (n *Manager) findManifests(ctx context.Context, m *snapshot.Checkpoint) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(maxManifestLooks)
 	for _, s := range m.Shards {
@@ -270,9 +266,9 @@ func (n *Node) findManifests(ctx context.Context, m *snapshot.Checkpoint) error 
 }
 
 // deletePlanned deletes the keys of a plan that is committed.
-func (n *Node) deletePlanned(ctx context.Context, v *meta.View, p *meta.DeletePlan) error {
+func (n *Manager) deletePlanned(ctx context.Context, v *meta.View, p *meta.DeletePlan) error {
 	if n.opts.Objects == nil {
-		return errNoObjectStore()
+		return ErrNoObjectStore()
 	}
 	failpoint.Hit("cluster.checkpoint.before-delete")
 	return snapshot.ExecutePlan(ctx, n.opts.Objects, v.Cluster().ID, p.Keys)
@@ -280,9 +276,9 @@ func (n *Node) deletePlanned(ctx context.Context, v *meta.View, p *meta.DeletePl
 
 // findOrphans looks for objects of this cluster that nothing refers to, and
 // removes what uploads left that never became objects.
-func (n *Node) findOrphans(ctx context.Context, v *meta.View) ([]string, error) {
+func (n *Manager) findOrphans(ctx context.Context, v *meta.View) ([]string, error) {
 	if n.opts.Objects == nil {
-		return nil, errNoObjectStore()
+		return nil, ErrNoObjectStore()
 	}
 	before := n.opts.WallClock().Add(-n.opts.OrphanGrace)
 	left, err := n.opts.Objects.Sweep(ctx, string(v.Cluster().ID)+"/", before)
@@ -303,4 +299,12 @@ func (n *Node) findOrphans(ctx context.Context, v *meta.View) ([]string, error) 
 			"foreign", found.Foreign, "unfinished", left)
 	}
 	return found.Keys, nil
+}
+
+// CheckpointKey is that of the `_metadata` of a checkpoint or savepoint.
+func CheckpointKey(v *meta.View, c *meta.Checkpoint) string {
+	if c.Savepoint {
+		return snapshot.SavepointKey(v.Cluster().ID, c.Number)
+	}
+	return snapshot.MetadataKey(v.Cluster().ID, c.Number)
 }

@@ -1,10 +1,11 @@
-package cluster
+package backup
 
 import (
 	"testing"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
 	"github.com/keelstate/keelstate/cluster/raftlog"
 	"github.com/keelstate/keelstate/raftfsm"
 	"github.com/keelstate/keelstate/snapshot"
@@ -28,7 +29,7 @@ func TestEntriesThatWereNotAppliedAreNotStored(t *testing.T) {
 	if err := l.CreateGroup(group, 1); err != nil {
 		t.Fatal(err)
 	}
-	r := &replica{}
+	r := &Shard{Group: &raftgroup.Group{}}
 	r.Log = l.Group(group)
 	for i := uint64(1); i <= last; i++ {
 		e := &raft.Log{Index: i, Term: 2, Type: raft.LogCommand, Data: []byte("x")}

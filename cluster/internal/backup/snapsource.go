@@ -1,4 +1,4 @@
-package cluster
+package backup
 
 import (
 	"context"
@@ -32,7 +32,7 @@ func (s *storedFiles) Open(ctx context.Context, name string, offset int64) (io.R
 }
 
 // storedFiles returns nil if the object store has none of the files.
-func (r *replica) storedFiles(m *snapshot.Manifest, peer snapshot.Source) *storedFiles {
+func (r *Shard) storedFiles(m *snapshot.Manifest, peer snapshot.Source) *storedFiles {
 	if r.node.opts.Objects == nil {
 		return nil
 	}
@@ -59,11 +59,11 @@ func (r *replica) storedFiles(m *snapshot.Manifest, peer snapshot.Source) *store
 	return s
 }
 
-// fetchFiles brings the files of a leader's snapshot here: from the leader, or with
+// FetchFiles brings the files of a leader's snapshot here: from the leader, or with
 // RebuildFromStore from the object store as far as that has them. Where one does not
 // do, the other is tried; what has come stays.
-func (r *replica) fetchFiles(ctx context.Context, m *snapshot.Manifest, peer snapshot.Source, dir string, o snapshot.FetchOptions) error {
-	leader := countedSource{peer, r.metrics.fetchedFrom(fromPeer)}
+func (r *Shard) FetchFiles(ctx context.Context, m *snapshot.Manifest, peer snapshot.Source, dir string, o snapshot.FetchOptions) error {
+	leader := countedSource{peer, r.metrics.FetchedFrom(fromPeer)}
 	key := fetchKey{group: r.ID}
 	defer r.node.fetches.remove(func(k fetchKey) bool { return k == key })
 	fetch := func(src snapshot.Source) error {

@@ -1,4 +1,4 @@
-package cluster
+package backup
 
 import (
 	"context"
@@ -89,7 +89,7 @@ func (c *changelog) aged(enough bool, now time.Time, age time.Duration) bool {
 
 // attendChangelog has the log stored that follows the last checkpoint, if that is
 // this replica's task and enough has come together.
-func (r *replica) attendChangelog(v *meta.View) {
+func (r *Shard) attendChangelog(v *meta.View) {
 	l := r.changelog.get()
 	if l == nil || l.attempt == 0 || r.node.opts.Objects == nil || v.LogAttempt(r.ID, r.node.opts.NodeID) != l.attempt {
 		return
@@ -102,7 +102,7 @@ func (r *replica) attendChangelog(v *meta.View) {
 		for r.Ctx.Err() == nil {
 			more, err := r.storeAhead(l.attempt)
 			if err != nil && r.Ctx.Err() == nil {
-				r.metrics.ahead("failed")
+				r.metrics.Ahead("failed")
 				r.Logger.Warn("storing the log between two checkpoints", "error", err)
 			}
 			if !more {
@@ -113,7 +113,7 @@ func (r *replica) attendChangelog(v *meta.View) {
 }
 
 // logDue says whether a segment is to be stored, aged that it may be a small one.
-func (r *replica) logDue(l *lineage) (due, aged bool) {
+func (r *Shard) logDue(l *lineage) (due, aged bool) {
 	if r.tooLong(l) != "" {
 		return false, false // the next checkpoint stores files
 	}
@@ -124,7 +124,7 @@ func (r *replica) logDue(l *lineage) (due, aged bool) {
 }
 
 // changelogLag is how much of the log is not stored yet.
-func (r *replica) changelogLag(l *lineage) (entries, bytes int64) {
+func (r *Shard) changelogLag(l *lineage) (entries, bytes int64) {
 	next := l.next()
 	last, err := r.Log.LastIndex()
 	if err != nil || last < next {
@@ -135,7 +135,7 @@ func (r *replica) changelogLag(l *lineage) (entries, bytes int64) {
 
 // storeAhead stores the next segment of the log, and says whether there may be more
 // to store. An error is the object store's.
-func (r *replica) storeAhead(attempt uint64) (more bool, err error) {
+func (r *Shard) storeAhead(attempt uint64) (more bool, err error) {
 	n := r.node
 	select {
 	case n.ahead.slot <- struct{}{}:
@@ -157,7 +157,7 @@ func (r *replica) storeAhead(attempt uint64) (more bool, err error) {
 	if err != nil || !full && !aged {
 		return false, nil // a log that was cut: the next checkpoint sees it
 	}
-	ctx, cancel := context.WithTimeout(r.Ctx, storeTimeout)
+	ctx, cancel := context.WithTimeout(r.Ctx, StoreTimeout)
 	defer cancel()
 	ref, err := snapshot.PutSegment(ctx, s, snapshot.UploadOptions{Store: n.opts.Objects, Prefix: string(v.Cluster().ID), Attempt: attempt})
 	if err == nil {
@@ -169,6 +169,25 @@ func (r *replica) storeAhead(attempt uint64) (more bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("storing entries %d to %d of %s: %w", s.First, s.Last(), r.ID, err)
 	}
-	r.metrics.ahead("stored")
+	r.metrics.Ahead("stored")
 	return r.changelog.add(attempt, ref), nil
+}
+
+// ChangelogStatus is how far a shard's log is in the object store.
+type ChangelogStatus struct {
+	// Ahead counts the segments stored since the last checkpoint, under Attempt.
+	Ahead   int
+	Attempt uint64
+	// LagEntries and LagBytes are not stored yet.
+	LagEntries, LagBytes int64
+}
+
+// Changelog returns false if this replica stores no log.
+func (r *Shard) Changelog() (ChangelogStatus, bool) {
+	l := r.changelog.get()
+	if l == nil {
+		return ChangelogStatus{}, false
+	}
+	entries, bytes := r.changelogLag(l)
+	return ChangelogStatus{Ahead: len(l.ahead), Attempt: l.attempt, LagEntries: entries, LagBytes: bytes}, true
 }

@@ -1,0 +1,92 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/keelstate/keelstate/broadcast"
+	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/system"
+	"github.com/keelstate/keelstate/internal/base"
+)
+
+// StartCheckpoint announces a checkpoint; one that runs is waited for, because it
+// may lack what was acknowledged since.
+func (n *Manager) StartCheckpoint(ctx context.Context, s *system.System, savepoint bool) (number uint64, err error) {
+	for {
+		changed, running := n.host.Changed(), false
+		_, err := s.Update(ctx, func(v *meta.View) (broadcast.Txn, error) {
+			running = v.RunningCheckpoint() != nil
+			if v.Cluster() == nil || len(v.Shards()) == 0 {
+				return broadcast.Txn{}, base.ErrNotReady
+			}
+			spec := n.checkpointSpec(v, false)
+			spec.Savepoint = savepoint
+			txn, c, err := meta.StartCheckpointTxn(v, n.host.WallMs(), spec)
+			if err == nil {
+				number = c.Number
+			}
+			return txn, err
+		})
+		if err == nil {
+			return number, nil
+		}
+		v, verr := n.metaView()
+		if verr == nil && v.RunningRollback() != nil {
+			return 0, fmt.Errorf("starting a checkpoint: %w", err)
+		}
+		if !errors.Is(err, base.ErrConflict) || verr != nil || v.RunningCheckpoint() == nil {
+			if errors.Is(err, base.ErrConflict) && running && verr == nil {
+				continue // the one that ran has ended meanwhile
+			}
+			return 0, fmt.Errorf("starting a checkpoint: %w", err)
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return 0, fmt.Errorf("waiting for the end of checkpoint %d: %w: %w", v.RunningCheckpoint().Number, base.ErrNotReady, ctx.Err())
+		case <-n.ctx.Done():
+			return 0, base.ErrShuttingDown
+		}
+	}
+}
+
+// StartRollback starts a rollback, or finds the one that the request is one with.
+func (n *Manager) StartRollback(ctx context.Context, s *system.System, start meta.RollbackStart) (id uint64, err error) {
+	for {
+		changed := n.host.Changed()
+		opening := uint64(0)
+		_, err := s.Update(ctx, func(v *meta.View) (broadcast.Txn, error) {
+			opening = 0
+			if r := v.RunningRollback(); r != nil && r.Checkpoint == start.Checkpoint {
+				if id = r.ID; !r.Opening() {
+					return broadcast.Txn{}, nil
+				}
+				opening = r.ID
+			}
+			txn, op, err := meta.StartRollbackTxn(v, n.host.WallMs(), start)
+			if err == nil {
+				id = op.ID
+			}
+			return txn, err
+		})
+		if err == nil || opening == 0 || !errors.Is(err, base.ErrConflict) {
+			return id, err
+		}
+		v, err := n.metaView()
+		if err != nil {
+			return 0, err
+		}
+		if r := v.Rollback(opening); r == nil || r.Finished() {
+			continue
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return 0, fmt.Errorf("waiting for the end of rollback %d: %w: %w", opening, base.ErrDeadline, ctx.Err())
+		case <-n.ctx.Done():
+			return 0, base.ErrShuttingDown
+		}
+	}
+}
