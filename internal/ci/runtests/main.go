@@ -64,7 +64,7 @@ func argError(args []string) error {
 	return fmt.Errorf("unexpected argument %q", args[0])
 }
 
-// choose picks the stages of a run, in their fixed order.
+// choose picks the stages of a run, in the order in which they run.
 func choose(all []stage, opts options) ([]stage, error) {
 	var wanted []string
 	if opts.stages != "" {
@@ -84,6 +84,9 @@ func choose(all []stage, opts options) ([]stage, error) {
 			chosen = append(chosen, s)
 		}
 	}
+	if opts.plain() {
+		chosen = preparedLast(chosen)
+	}
 	return chosen, nil
 }
 
@@ -92,13 +95,21 @@ func choose(all []stage, opts options) ([]stage, error) {
 func (r *runner) runStages(ctx context.Context, chosen []stage) bool {
 	var total tally
 	began := time.Now()
-	for _, s := range chosen {
+	stopPreparing := func() {}
+	for i, s := range chosen {
+		switch {
+		case s.prepare != nil:
+			stopPreparing()
+		case i == 1 && r.opts.plain(): // any earlier, it would repeat the first stage's compiling
+			stopPreparing = r.prepare(ctx, chosen[i:])
+		}
 		if ctx.Err() != nil {
 			total.add(failure(s.name, "stage "+s.name, "interrupted before it began\n"))
 			continue
 		}
 		total.add(r.runStage(ctx, s))
 	}
+	stopPreparing()
 	r.report(total, time.Since(began))
 	return len(total.Failed) == 0
 }
@@ -115,11 +126,21 @@ func (r *runner) runStage(ctx context.Context, s stage) tally {
 	case err != nil:
 		t.add(failure(s.name, "stage "+s.name, "interrupted\n"))
 	}
+	r.sayFailures(t)
 	r.say("== %s: %d passed, %d failed, %d skipped in %s", s.name, t.Passed, len(t.Failed), len(t.Skipped), time.Since(began).Round(100*time.Millisecond))
 	return t
 }
 
 func (r *runner) say(format string, args ...any) { fmt.Fprintf(r.out, format+"\n", args...) }
+
+func (r *runner) sayFailures(t tally) {
+	for _, o := range t.Failed {
+		r.say("  [%s] %s", o.Stage, o.name())
+		for _, line := range strings.Split(strings.TrimRight(o.Detail, "\n"), "\n") {
+			r.say("      %s", line)
+		}
+	}
+}
 
 func (r *runner) report(t tally, took time.Duration) {
 	if len(t.Skipped) > 0 {
@@ -130,12 +151,7 @@ func (r *runner) report(t tally, took time.Duration) {
 	}
 	if len(t.Failed) > 0 {
 		r.say("\nfailed:")
-		for _, o := range t.Failed {
-			r.say("  [%s] %s", o.Stage, o.name())
-			for _, line := range strings.Split(strings.TrimRight(o.Detail, "\n"), "\n") {
-				r.say("      %s", line)
-			}
-		}
+		r.sayFailures(t)
 		// Again without the details: who keeps only the end of the output finds
 		// there what failed.
 		r.say("\nfailed, in short:")

@@ -290,7 +290,7 @@ func TestChoose(t *testing.T) {
 		opts options
 		want string
 	}{
-		{options{}, "checks unit race meta crash compat chaos demo"},
+		{options{}, "unit meta crash compat chaos demo checks race"},
 		{options{long: true}, "checks unit race meta crash compat chaos demo fuzz"},
 		{options{stages: "race,unit"}, "unit race"},
 		{options{stages: "fuzz"}, "fuzz"},

@@ -27,6 +27,7 @@ type stage struct {
 	// with -long or by name.
 	byDefault bool
 	run       func(context.Context, *runner) tally
+	prepare   preparation // may be nil
 }
 
 // concurrent are the packages whose tests run under the race detector, as
@@ -46,36 +47,36 @@ const clustersAtOnce = "4"
 
 func stages() []stage {
 	return []stage{
-		{"checks", "go vet, gofmt, golangci-lint, layering and dependency rules", 12 * time.Minute, true, runChecks},
-		{fastStage, "the unit tests that need no cluster or RocksDB", 6 * time.Minute, false, runFast},
-		{"unit", "all packages; in a plain run those that the stage race does not run anyway", 13 * time.Minute, true, runUnit},
-		{"race", "the concurrent packages under the race detector", 13 * time.Minute, true, runRace},
-		{"meta", "random operations against a model", 6 * time.Minute, true, runMeta},
-		{"crash", "tests that crash or kill what they test", 8 * time.Minute, true, runCrash},
-		{"compat", "data and interfaces of the released version", 8 * time.Minute, true, runCompat},
-		{"chaos", "simulated clusters, and real ones under faults", 8 * time.Minute, true, runChaos},
-		{"demo", "three nodes, the flights job, a killed leader", 6 * time.Minute, true, runDemo},
-		{"fuzz", "each fuzz target for a while", 60 * time.Minute, false, runFuzz},
+		{"checks", "go vet, gofmt, golangci-lint, layering and dependency rules", 12 * time.Minute, true, runChecks, prepareChecks},
+		{fastStage, "the unit tests that need no cluster or RocksDB", 6 * time.Minute, false, runFast, nil},
+		{"unit", "all packages; in a plain run those that the stage race does not run anyway", 13 * time.Minute, true, runUnit, nil},
+		{"race", "the concurrent packages under the race detector", 13 * time.Minute, true, runRace, prepareRace},
+		{"meta", "random operations against a model", 6 * time.Minute, true, runMeta, nil},
+		{"crash", "tests that crash or kill what they test", 8 * time.Minute, true, runCrash, nil},
+		{"compat", "data and interfaces of the released version", 8 * time.Minute, true, runCompat, nil},
+		{"chaos", "simulated clusters, and real ones under faults", 8 * time.Minute, true, runChaos, nil},
+		{"demo", "three nodes, the flights job, a killed leader", 6 * time.Minute, true, runDemo, nil},
+		{"fuzz", "each fuzz target for a while", 60 * time.Minute, false, runFuzz, nil},
 	}
 }
 
 func runChecks(ctx context.Context, r *runner) tally {
 	var t tally
-	t.add(r.check(ctx, "checks", "go vet ./...", "go", "vet", "./..."))
+	t.add(r.check(ctx, "checks", "go vet ./...", vetCommand...))
 	t.add(r.gofmt(ctx))
-	t.add(r.check(ctx, "checks", "golangci-lint", "go", "run", "./internal/ci/lintnew"))
+	t.add(r.check(ctx, "checks", "golangci-lint", lintCommand...))
 	// Never from the cache: what the rules look at are all files of the tree.
 	t.add(r.goTest(ctx, "checks", []string{"./internal/lint/..."}, "-count=1"))
 	return t
 }
 
 // plain says that all stages of a short run are run.
-func (r *runner) plain() bool { return r.opts.stages == "" && !r.opts.long }
+func (o options) plain() bool { return o.stages == "" && !o.long }
 
 func runUnit(ctx context.Context, r *runner) tally {
 	// A plain run has the race detector for the concurrent packages: the same tests
 	// once more without it would find nothing.
-	plain := r.plain()
+	plain := r.opts.plain()
 	pkgs, err := r.packages(ctx, func(p string) bool {
 		if plain && underAny(p, concurrent) && p != twoEngines {
 			return false
@@ -88,13 +89,17 @@ func runUnit(ctx context.Context, r *runner) tally {
 	return r.goTest(ctx, "unit", pkgs, "-skip", crashTests+"|"+compatTests, "-parallel", clustersAtOnce)
 }
 
-func runRace(ctx context.Context, r *runner) tally {
-	pkgs, err := r.packages(ctx, func(p string) bool {
+func racePackages(ctx context.Context, r *runner) ([]string, error) {
+	return r.packages(ctx, func(p string) bool {
 		if r.opts.long {
 			return !under(p, "internal/lint") && !under(p, "internal/ci")
 		}
-		return underAny(p, concurrent) && !(r.plain() && p == twoEngines)
+		return underAny(p, concurrent) && !(r.opts.plain() && p == twoEngines)
 	})
+}
+
+func runRace(ctx context.Context, r *runner) tally {
+	pkgs, err := racePackages(ctx, r)
 	if err != nil {
 		return failure("race", "go list", err.Error())
 	}
@@ -120,7 +125,7 @@ func runCrash(ctx context.Context, r *runner) tally {
 	if err != nil {
 		return failure("crash", "finding crash tests", err.Error())
 	}
-	return r.goTest(ctx, "crash", pkgs, append(r.repeat(5), "-run", crashTests)...)
+	return r.goTest(ctx, "crash", slowestFirst(pkgs, "internal/harness/crashtest"), append(r.repeat(5), "-run", crashTests)...)
 }
 
 // chaos says whether the faults that a package's tests inject are the harness's
