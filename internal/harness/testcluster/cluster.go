@@ -37,6 +37,10 @@ type Options struct {
 	Addr func(i int) string
 	// Unfounded leaves the cluster without init.
 	Unfounded bool
+	// Zones are the zones of the first nodes; default none.
+	Zones []string
+	// Gossip tells every node which nodes run, where, and which are empty.
+	Gossip bool
 }
 
 // Cluster is a running cluster.
@@ -51,6 +55,7 @@ type Cluster struct {
 	nodes []*cluster.Node // nil where stopped
 	fatal []error
 	drv   []engine.Driver
+	zones []string
 }
 
 // Wait is how long conditions are waited for; far above what they take, elections on a
@@ -78,6 +83,8 @@ func New(t testing.TB, o Options) *Cluster {
 	c.nodes = make([]*cluster.Node, o.Nodes)
 	c.fatal = make([]error, o.Nodes)
 	c.drv = make([]engine.Driver, o.Nodes)
+	c.zones = make([]string, o.Nodes)
+	copy(c.zones, o.Zones)
 	t.Cleanup(c.stop)
 	for i := range c.nodes {
 		c.Start(i)
@@ -113,10 +120,13 @@ func (c *Cluster) TryStart(i int) error {
 	}
 	o := cluster.Options{
 		NodeID: ID(i), DataDir: c.Dir(i), RaftAddr: c.opts.Addr(i), AdvertiseRaftAddr: c.opts.Addr(i), GRPCAddr: fmt.Sprintf("n%d:7001", i+1),
-		Driver: drv, Network: c.Net.Host(string(ID(i))), Logger: c.log,
+		Driver: drv, Network: c.Net.Host(string(ID(i))), Logger: c.log, Zone: c.zone(i),
 		OnFatal:         func(err error) { c.mu.Lock(); c.fatal[i] = err; c.mu.Unlock() },
 		ElectionTimeout: 150 * time.Millisecond, CheckInterval: 50 * time.Millisecond, BalanceDelay: time.Hour,
 		SnapshotCheckInterval: time.Hour, // a file that a test removes stays lost until something reads it
+	}
+	if c.opts.Gossip {
+		o.Gossip = gossip{c}
 	}
 	if c.opts.Configure != nil {
 		c.opts.Configure(i, &o)
