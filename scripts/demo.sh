@@ -21,10 +21,11 @@ airports=examples/flights/testdata/airports.csv
 rows=20000
 
 # free_ports prints a number above which all ports that the nodes need are free.
+# The ports below 30000 belong to internal/harness/procs.
 free_ports() {
     local try base i
     for try in 1 2 3 4 5 6 7 8 9 10; do
-        base=$((20000 + (RANDOM + try * 131) % 1000 * 10))
+        base=$((30000 + (RANDOM + try * 131) % 130 * 20))
         for i in $(seq 1 20); do
             if taken $((base + i)); then continue 2; fi
         done

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"strings"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -19,12 +18,13 @@ import (
 
 	"github.com/keelstate/keelstate/api/keelstatepb"
 	keel "github.com/keelstate/keelstate/client"
+	"github.com/keelstate/keelstate/internal/harness/procs"
 	"github.com/keelstate/keelstate/objectstore/s3"
 	"github.com/keelstate/keelstate/snapshot"
 )
 
 // fetchedBytes are what nodes have read from the object store since they started.
-func (f *fleet) fetchedBytes(ctx context.Context, nodes ...*fleetNode) (float64, error) {
+func (f *fleet) fetchedBytes(ctx context.Context, nodes ...*procs.Node) (float64, error) {
 	return sumOver(ctx, nodes, "keelstate_object_store_bytes_total", `op="get"`)
 }
 
@@ -77,7 +77,7 @@ func (o *checkpointOptions) rollBackOnce(ctx context.Context, f *fleet, d *datas
 		return err
 	}
 	load := loadAverage()
-	fetched, err := f.fetchedBytes(ctx, f.nodes...)
+	fetched, err := f.fetchedBytes(ctx, f.Nodes...)
 	if err != nil {
 		return err
 	}
@@ -89,7 +89,7 @@ func (o *checkpointOptions) rollBackOnce(ctx context.Context, f *fleet, d *datas
 	if err := wait(ctx, time.Second); err != nil { // all shards answer again
 		return err
 	}
-	after, err := f.fetchedBytes(ctx, f.nodes...)
+	after, err := f.fetchedBytes(ctx, f.Nodes...)
 	if err != nil {
 		return err
 	}
@@ -132,7 +132,7 @@ func (o *checkpointOptions) measureRestore(ctx context.Context) error {
 
 // copyFiles measures cp of what the store holds, without and with making it durable.
 func (o *checkpointOptions) copyFiles(ctx context.Context, f *fleet) error {
-	from, to := filepath.Join(f.objects(), gatewayBucket), filepath.Join(f.dir, "copy")
+	from, to := filepath.Join(f.objects(), gatewayBucket), filepath.Join(f.Dir, "copy")
 	size, _, err := sizeOf(from)
 	if err != nil {
 		return err
@@ -169,7 +169,7 @@ func (o *checkpointOptions) fetchFiles(ctx context.Context, f *fleet, c *keelsta
 	if err != nil {
 		return errors.Join(err, store.Close())
 	}
-	to := filepath.Join(f.dir, "fetched")
+	to := filepath.Join(f.Dir, "fetched")
 	load, start := loadAverage(), time.Now()
 	var size atomic.Int64
 	g, gctx := errgroup.WithContext(ctx) // a node makes its replicas beside each other
@@ -199,11 +199,11 @@ func (o *checkpointOptions) restoreOnce(ctx context.Context, f *fleet, c *keelst
 		return err
 	}
 	load, start := loadAverage(), time.Now()
-	if err := f.found(ctx, "--shards", checkpointShards, "--restore", c.GetUri()); err != nil {
+	if err := f.Init(ctx, "--shards", checkpointShards, "--restore", c.GetUri()); err != nil {
 		return err
 	}
 	took := time.Since(start)
-	fetched, err := f.fetchedBytes(ctx, f.nodes...)
+	fetched, err := f.fetchedBytes(ctx, f.Nodes...)
 	if err != nil {
 		return err
 	}
@@ -286,9 +286,9 @@ func (o *checkpointOptions) catchUpOnce(ctx context.Context, f *fleet, d *datase
 		return err
 	}
 	shard := topology.GetShards()[0]
-	victim := f.nodes[0]
-	for _, n := range f.nodes {
-		if n.id != shard.GetLeaderHint() && n.id != topology.GetSystemLeaderHint() {
+	victim := f.Nodes[0]
+	for _, n := range f.Nodes {
+		if n.ID != shard.GetLeaderHint() && n.ID != topology.GetSystemLeaderHint() {
 			victim = n
 		}
 	}
@@ -317,12 +317,11 @@ func (o *checkpointOptions) catchUpOnce(ctx context.Context, f *fleet, d *datase
 
 // damage kills a node, marks its replica as damaged, and starts it again: the
 // replica is rebuilt under rule R3. The span begins with the start.
-func (f *fleet) damage(ctx context.Context, n *fleetNode, shard uint64, flags ...string) (span, error) {
-	n.process.signal(syscall.SIGKILL)
-	<-n.process.gone
-	generations, err := filepath.Glob(filepath.Join(f.data(n), "groups", fmt.Sprint(shard), "[0-9]*"))
+func (f *fleet) damage(ctx context.Context, n *procs.Node, shard uint64, flags ...string) (span, error) {
+	n.Kill()
+	generations, err := filepath.Glob(filepath.Join(n.Dir, "groups", fmt.Sprint(shard), "[0-9]*"))
 	if err != nil || len(generations) == 0 {
-		return span{}, fmt.Errorf("%s has no replica of shard %d: %w", n.id, shard, errors.Join(err, os.ErrNotExist))
+		return span{}, fmt.Errorf("%s has no replica of shard %d: %w", n.ID, shard, errors.Join(err, os.ErrNotExist))
 	}
 	for _, g := range generations {
 		if err := os.WriteFile(filepath.Join(g, "DAMAGED"), []byte("a measurement wants it to be rebuilt\n"), 0o640); err != nil {
@@ -330,15 +329,15 @@ func (f *fleet) damage(ctx context.Context, n *fleetNode, shard uint64, flags ..
 		}
 	}
 	s := span{from: time.Now()}
-	return s, f.startNode(ctx, n, flags...)
+	return s, n.Start(ctx, flags...)
 }
 
 // rebuilt waits until the node's replica of the shard is a member that votes, which
 // under R3 means that it has all that was committed when it came.
-func (f *fleet) rebuilt(ctx context.Context, n *fleetNode, shard uint64) error {
+func (f *fleet) rebuilt(ctx context.Context, n *procs.Node, shard uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
 	defer cancel()
-	conn, err := grpc.NewClient("passthrough:///"+n.grpc, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := grpc.NewClient("passthrough:///"+n.GRPC, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		return err
 	}
@@ -356,7 +355,7 @@ func (f *fleet) rebuilt(ctx context.Context, n *fleetNode, shard uint64) error {
 			state = fmt.Sprintf("it is %s, damage %q, index %d", g.GetState(), g.GetDamage(), g.GetAppliedIndex())
 		}
 		if e := wait(ctx, 20*time.Millisecond); e != nil {
-			return fmt.Errorf("the replica of shard %d on %s was not rebuilt: %s: %w", shard, n.id, state, errors.Join(e, err))
+			return fmt.Errorf("the replica of shard %d on %s was not rebuilt: %s: %w", shard, n.ID, state, errors.Join(e, err))
 		}
 	}
 }

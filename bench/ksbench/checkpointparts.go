@@ -34,7 +34,7 @@ func (o *checkpointOptions) measureCheckpoints(ctx context.Context) error {
 }
 
 func (o *checkpointOptions) checkpointsOn(ctx context.Context, f *fleet) (err error) {
-	if err := errors.Join(f.start(ctx, 3), f.found(ctx, "--shards", checkpointShards)); err != nil {
+	if err := errors.Join(f.start(ctx, 3), f.Init(ctx, "--shards", checkpointShards)); err != nil {
 		return err
 	}
 	d, err := openDataset(ctx, f, o.keys, o.valueBytes)
@@ -242,7 +242,7 @@ func (o *checkpointOptions) bigState(ctx context.Context, f *fleet, bytes int64,
 	if err := f.start(ctx, 3, flags...); err != nil {
 		return nil, err
 	}
-	if err := f.found(ctx, "--shards", shards); err != nil {
+	if err := f.Init(ctx, "--shards", shards); err != nil {
 		return nil, err
 	}
 	d, err := openDataset(ctx, f, int(bytes/bigValue), bigValue)

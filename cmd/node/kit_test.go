@@ -18,6 +18,8 @@ import (
 	"go.uber.org/goleak"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/keelstate/keelstate/internal/harness/procs"
 )
 
 // asMain makes the test binary be the program.
@@ -62,28 +64,28 @@ func launch(t *testing.T, tmp string, args ...string) *program {
 	p := &program{t: t, cmd: exec.Command(os.Args[0], args...), stdout: make(chan string, 100), exited: make(chan struct{})}
 	p.cmd.Env = []string{asMain + "=1", "TMPDIR=" + tmp, "PATH=" + os.Getenv("PATH")}
 	p.cmd.Stderr = p
-	out, err := p.cmd.StdoutPipe()
+	out, w, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := p.cmd.Start(); err != nil {
+	defer w.Close()
+	p.cmd.Stdout = w
+	child, err := procs.Start(p.cmd)
+	if err != nil {
 		t.Fatal(err)
 	}
 	go func() {
 		defer close(p.exited)
+		defer out.Close()
 		for lines := bufio.NewScanner(out); lines.Scan(); {
 			p.stdout <- lines.Text()
 		}
 		close(p.stdout)
-		_ = p.cmd.Wait() // the exit code is looked at where it matters
+		_ = child.Wait() // the exit code is looked at where it matters
 	}()
 	t.Cleanup(func() {
-		select {
-		case <-p.exited:
-		default:
-			_ = p.cmd.Process.Kill()
-			<-p.exited
-		}
+		child.Kill()
+		<-p.exited
 		if t.Failed() {
 			t.Logf("%v:\n%s", args, p.errText())
 		}

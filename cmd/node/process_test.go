@@ -6,14 +6,11 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"math/rand/v2"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 
@@ -23,6 +20,7 @@ import (
 	"github.com/keelstate/keelstate/api/keelstatepb"
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/harness/procs"
 )
 
 // useShard declares a state and writes or reads one value of it, and returns
@@ -226,28 +224,13 @@ func lookOffline(t *testing.T, dir string) {
 	}
 }
 
-// handedOut are the addresses that a test of this process has or has had: none is
-// given twice, for its node may be down, or not up yet.
-var handedOut sync.Map
-
-// freeAddr is below the range of outgoing connections, so that nobody gets it by
-// chance while its node is down; other packages' tests use others.
 func freeAddr(t *testing.T) string {
 	t.Helper()
-	for range 10000 {
-		addr := fmt.Sprintf("127.0.0.1:%d", 12000+rand.IntN(3000))
-		if _, taken := handedOut.LoadOrStore(addr, true); taken {
-			continue
-		}
-		if l, err := net.Listen("tcp", addr); err == nil {
-			if err := l.Close(); err != nil {
-				t.Fatal(err)
-			}
-			return addr
-		}
+	addrs, err := procs.FreeAddrs(1)
+	if err != nil {
+		t.Fatal(err)
 	}
-	t.Fatal("no free ports")
-	return ""
+	return addrs[0]
 }
 
 // TestFatal is CN3.

@@ -3,16 +3,17 @@ package host
 import (
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
 
+	"github.com/keelstate/keelstate/internal/harness/procs"
 	"github.com/keelstate/keelstate/jepsen/faultfs"
 )
 
@@ -80,10 +81,9 @@ type Fleet struct {
 	// Store is nil without an object store of its own.
 	Store *Store
 
-	opts     Options
-	name     string
-	launcher *launcher
-	wg       sync.WaitGroup // one per process: waits for it
+	opts Options
+	name string
+	wg   sync.WaitGroup // one per process: waits for it
 
 	closing  sync.Once
 	closeErr error
@@ -97,7 +97,7 @@ func NewFleet(opts Options) (*Fleet, error) {
 		return nil, errors.New("a fleet needs a directory and 1 to 100 nodes")
 	}
 	serial := int(serials.Add(1))
-	f := &Fleet{Caps: Detect(), opts: opts, name: fmt.Sprintf("%s%d-%d", namePrefix, os.Getpid(), serial), launcher: newLauncher()}
+	f := &Fleet{Caps: Detect(), opts: opts, name: fmt.Sprintf("%s%d-%d", namePrefix, os.Getpid(), serial)}
 	err := f.make(serial)
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
@@ -162,47 +162,13 @@ func (f *Fleet) place(n *Node) (err error) {
 	return err
 }
 
-// handedOut are the ports that a fleet of this process has or has had: none is given
-// twice, for its node may be down, or not up yet.
-var handedOut sync.Map
-
-// The ports of fleets. Processes that run beside one another mostly draw theirs from
-// blocks of their own: a port whose node is down looks free to the others.
-const (
-	firstPort, ports = 22000, 8000
-	portBlock        = 500
-	triesInBlock     = 5000
-)
-
-// drawPort draws a port for a process, in the end from all.
-func drawPort(pid, try int) int {
-	if try < triesInBlock {
-		return firstPort + pid%(ports/portBlock)*portBlock + rand.IntN(portBlock)
-	}
-	return firstPort + rand.IntN(ports)
-}
-
-// freePorts finds ports below the range of outgoing connections, so that nobody
-// gets one by chance while its node is down.
+// freePorts returns port numbers, for use with any host's address.
 func freePorts(count int) ([]string, error) {
-	var found []string
-	for try := range 2 * triesInBlock {
-		port := strconv.Itoa(drawPort(os.Getpid(), try))
-		if _, taken := handedOut.LoadOrStore(port, true); taken {
-			continue
-		}
-		l, err := net.Listen("tcp", "127.0.0.1:"+port)
-		if err != nil {
-			continue
-		}
-		if err := l.Close(); err != nil {
-			return nil, err
-		}
-		if found = append(found, port); len(found) == count {
-			return found, nil
-		}
+	ports, err := procs.FreeAddrs(count)
+	for i, addr := range ports {
+		_, ports[i], _ = strings.Cut(addr, ":")
 	}
-	return nil, errors.New("there are no free ports")
+	return ports, err
 }
 
 // Node finds a node by its name, or is nil.
@@ -310,7 +276,6 @@ func (f *Fleet) Close() error {
 		}
 		if killed { // else it would wait for ever
 			f.wg.Wait()
-			f.launcher.close()
 		}
 		f.closeErr = failed
 	})

@@ -9,11 +9,12 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/keelstate/keelstate/internal/harness/procs"
 )
 
 // goneLimit is how long a killed process may take to end.
@@ -120,14 +121,13 @@ func (n *Node) Start() error {
 		_, env := s.flags()
 		cmd.Env = append(cmd.Env, env...)
 	}
-	// A group of its own, so that a terminal's interrupt is the harness's alone.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
-	if err := n.fleet.launcher.start(cmd); err != nil {
+	child, err := procs.Start(cmd)
+	if err != nil {
 		return fmt.Errorf("starting %s: %w", n.ID, err)
 	}
 	p := &process{cmd: cmd, gone: make(chan struct{})}
 	n.fleet.wg.Go(func() {
-		_ = cmd.Wait() // how it ended is in its state and its log
+		_ = child.Wait() // how it ended is in its state and its log
 		if !p.asAsked() {
 			n.noteDeath(cmd)
 		}
@@ -167,8 +167,7 @@ func (n *Node) flags() []string {
 	for _, other := range n.fleet.Nodes {
 		seeds = append(seeds, other.Gossip)
 	}
-	flags := []string{"--node-id", n.ID, "--data-dir", n.Disk.DataDir(), "--grpc-addr", n.GRPC, "--raft-addr", n.Raft,
-		"--gossip-addr", n.Gossip, "--http-addr", n.HTTP, "--join", strings.Join(seeds, ",")}
+	flags := procs.NodeFlags(n.ID, n.Disk.DataDir(), procs.Addrs{GRPC: n.GRPC, Raft: n.Raft, Gossip: n.Gossip, HTTP: n.HTTP}, seeds)
 	if o.Engine != "" {
 		flags = append(flags, "--engine", o.Engine)
 	}

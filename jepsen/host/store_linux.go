@@ -10,9 +10,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"syscall"
 	"time"
 
+	"github.com/keelstate/keelstate/internal/harness/procs"
 	"github.com/keelstate/keelstate/jepsen/s3fault"
 )
 
@@ -84,26 +84,20 @@ func (f *Fleet) newStore() error {
 
 // start starts the service and waits until it answers.
 func (s *Store) start() error {
-	log, err := os.OpenFile(s.LogFile, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
-	if err != nil {
-		return err
-	}
-	defer log.Close()
 	argv := []string{s.fleet.opts.StoreBinary, "--access", storeAccessKey, "--secret", storeSecretKey, "--port", s.service, "--health", "/health", "--quiet",
 		"posix", "--sidecar", filepath.Join(s.dir, "sidecar"), filepath.Join(s.dir, "data")}
 	if s.fleet.Net != nil {
 		argv = s.fleet.Net.inside(StoreHost, argv...)
 	}
 	cmd := exec.Command(argv[0], argv[1:]...)
-	cmd.Stdout, cmd.Stderr = log, log
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
-	if err := s.fleet.launcher.start(cmd); err != nil {
+	child, err := procs.StartLogged(cmd, s.LogFile)
+	if err != nil {
 		return fmt.Errorf("starting the object store: %w", err)
 	}
 	p := &process{cmd: cmd, gone: make(chan struct{})}
 	s.process = p
 	s.fleet.wg.Go(func() {
-		_ = cmd.Wait() // how it ended is asked for below
+		_ = child.Wait() // how it ended is asked for below
 		close(p.gone)
 	})
 	client := &http.Client{Timeout: time.Second, Transport: &http.Transport{DisableKeepAlives: true}}

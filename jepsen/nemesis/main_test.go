@@ -10,7 +10,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"os/exec"
 	"os/signal"
 	"path/filepath"
 	"slices"
@@ -20,6 +19,8 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"github.com/keelstate/keelstate/internal/harness/procs"
 )
 
 // TestMain is also the fake node and the fake keelctl of these tests, told apart
@@ -133,9 +134,8 @@ var build = sync.OnceValue(func() (err error) {
 		return err
 	}
 	for _, p := range []string{"node", "keelctl"} {
-		out, err := exec.Command("go", "build", "-o", filepath.Join(binaries, p), "../../cmd/"+p).CombinedOutput()
-		if err != nil {
-			return fmt.Errorf("building %s: %w: %s", p, err, out)
+		if err := procs.Build(filepath.Join(binaries, p), "cmd/"+p); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -8,13 +8,13 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/keelstate/keelstate/internal/harness/procs"
 	"github.com/keelstate/keelstate/jepsen/check"
 	"github.com/keelstate/keelstate/jepsen/host"
 	"github.com/keelstate/keelstate/jepsen/report"
@@ -34,9 +34,8 @@ var build = sync.OnceValue(func() (err error) {
 		return err
 	}
 	for _, p := range []string{"node", "keelctl"} {
-		out, err := exec.Command("go", "build", "-o", filepath.Join(binaries, p), "../../cmd/"+p).CombinedOutput()
-		if err != nil {
-			return fmt.Errorf("building %s: %w: %s", p, err, out)
+		if err := procs.Build(filepath.Join(binaries, p), "cmd/"+p); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -98,7 +98,7 @@ func (o operator) recordCheckpoint(command string, wantLog bool) fixtureCheckpoi
 func recordFixture(t *testing.T, engine string) {
 	o := singleNode(t, baseline, baseline, engine)
 	o.start(0)
-	o.do("cluster init --shards 2 --nodes n1=" + o.n[0].raft)
+	o.do("cluster init --shards 2 --nodes n1=" + o.n[0].Raft)
 	f := fixture{Checkpoints: map[string]fixtureCheckpoint{}}
 	o.writeRound(1)
 	f.Checkpoints["savepoint"] = o.recordCheckpoint("savepoint create", false)
@@ -122,7 +122,7 @@ func recordFixture(t *testing.T, engine string) {
 	noError(t, err)
 	noError(t, os.WriteFile(filepath.Join(o.root(), "expected.json"), text, 0o644))
 	noError(t, filepath.WalkDir(o.root(), func(path string, d fs.DirEntry, err error) error {
-		if err == nil && (path == o.n[0].log || strings.HasPrefix(d.Name(), "LOG")) {
+		if err == nil && (path == o.n[0].Log || strings.HasPrefix(d.Name(), "LOG")) {
 			return os.Remove(path) // diagnostics, not data
 		}
 		return err

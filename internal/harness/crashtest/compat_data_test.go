@@ -107,10 +107,10 @@ func TestCompatCheckpoints(t *testing.T) {
 			t.Run(engine+"/"+kind, func(t *testing.T) {
 				t.Parallel()
 				o, f := unpackFixture(t, engine)
-				noError(t, os.RemoveAll(o.n[0].dir))
+				noError(t, os.RemoveAll(o.n[0].Dir))
 				o.start(0)
 				from := f.Checkpoints[kind]
-				o.do(fmt.Sprintf("cluster init --nodes n1=%s --shards %d --restore file://%s/objects/%s", o.n[0].raft, shards, o.root(), from.Key))
+				o.do(fmt.Sprintf("cluster init --nodes n1=%s --shards %d --restore file://%s/objects/%s", o.n[0].Raft, shards, o.root(), from.Key))
 				o.expectContent(from.Content)
 			})
 		}

@@ -72,14 +72,14 @@ func checkOutput(t *testing.T, server, tools release) {
 		}
 	}
 	o.healthy()
-	facts = append(facts, routeFacts(t, o.n[0].web)...)
+	facts = append(facts, routeFacts(t, o.n[0].HTTP)...)
 	o.kill(0)
 	facts = append(facts, o.commandFacts("state list --timeout 200ms")...)
 	compat.Check(t, "output.txt", facts)
 }
 
 func (o operator) commandFacts(command string) []string {
-	r := o.try("--quiet " + strings.ReplaceAll(command, "$RAFT", o.n[0].raft))
+	r := o.try("--quiet " + strings.ReplaceAll(command, "$RAFT", o.n[0].Raft))
 	facts := []string{fmt.Sprintf("%s: exit %d", command, r.code)}
 	text := r.stdout
 	if r.code != 0 {

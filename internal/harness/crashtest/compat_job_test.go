@@ -14,6 +14,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/keelstate/keelstate/internal/harness/procs"
 )
 
 const (
@@ -26,11 +28,12 @@ const (
 // flightsJob is a flights process that reads its input from the test. It cannot
 // finish early, however slow the machine is.
 type flightsJob struct {
-	t     *testing.T
-	cmd   *exec.Cmd
-	dir   string
-	input io.WriteCloser
-	rows  [][]byte // not sent yet
+	t       *testing.T
+	cmd     *exec.Cmd
+	process *procs.Process
+	dir     string
+	input   io.WriteCloser
+	rows    [][]byte // not sent yet
 }
 
 func startFlights(c *nodes, r release) *flightsJob {
@@ -41,11 +44,12 @@ func startFlights(c *nodes, r release) *flightsJob {
 	name := r.program(t, "flights")
 	j.cmd = exec.CommandContext(t.Context(), filepath.Join(binaries, name), "--endpoints", strings.Join(c.endpoints, ","),
 		"--keyspace", name, "--input", "-", "--acks", "acks.csv", "--report", "report.csv", "--quiet")
-	j.cmd.Dir, j.cmd.Stderr, j.cmd.SysProcAttr = j.dir, t.Output(), childAttr()
+	j.cmd.Dir, j.cmd.Stderr = j.dir, t.Output()
 	j.input, err = j.cmd.StdinPipe()
 	noError(t, err)
-	noError(t, j.cmd.Start())
-	t.Cleanup(func() { _ = j.cmd.Wait() }) // finish checks the result
+	j.process, err = procs.Start(j.cmd)
+	noError(t, err)
+	t.Cleanup(func() { _ = j.process.Wait() }) // finish checks the result
 	j.feed(t.Context(), stepRows, 0)
 	return j
 }
@@ -90,7 +94,7 @@ func (j *flightsJob) during(step func()) {
 func (j *flightsJob) finish() {
 	j.feed(j.t.Context(), len(j.rows), 0)
 	noError(j.t, j.input.Close())
-	noError(j.t, j.cmd.Wait())
+	noError(j.t, j.process.Wait())
 	if out, err := exec.Command("diff", flightsData+"flights-20k-expected.csv", filepath.Join(j.dir, "report.csv")).CombinedOutput(); err != nil {
 		j.t.Errorf("the report of %s is wrong: %v\n%s", j.cmd.Path, err, out)
 	}

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/keelstate/keelstate/internal/harness/procs"
 )
 
 // The compat_*_test.go files compare this tree's programs with the baseline that
@@ -20,8 +22,8 @@ type release string
 const current release = ""
 
 func init() {
-	programs["flights"] = build("flights", "../../../examples/flights")
-	programs["jepsen"] = build("jepsen", "../../../cmd/keelstate-jepsen")
+	programs["flights"] = build("flights", "examples/flights")
+	programs["jepsen"] = build("jepsen", "cmd/keelstate-jepsen")
 }
 
 func noError(t *testing.T, err error) {
@@ -50,8 +52,8 @@ func (r release) run(t *testing.T, name string, args ...string) exited {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, path, args...)
 	var stdout, stderr bytes.Buffer
-	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = &stdout, &stderr, childAttr()
-	if err := cmd.Run(); cmd.ProcessState == nil {
+	cmd.Stdout, cmd.Stderr = &stdout, &stderr
+	if err := procs.Run(cmd); cmd.ProcessState == nil {
 		t.Fatal(err)
 	}
 	return exited{stdout.String(), stderr.String(), cmd.ProcessState.ExitCode()}
@@ -70,16 +72,16 @@ func singleNode(t *testing.T, server, tools release, engine string) operator {
 	o := operator{placeNodes(t, server.program(t, "node"), engine), tools}
 	// Fixtures record the node's addresses, so use one that no other test listens on.
 	n := o.n[0]
-	for _, addr := range []*string{&n.grpc, &n.raft} {
+	for _, addr := range []*string{&n.GRPC, &n.Raft} {
 		*addr = strings.Replace(*addr, "127.0.0.1", "127.0.84.1", 1)
 	}
-	o.endpoints = []string{n.grpc}
+	o.endpoints = []string{n.GRPC}
 	o.args = []string{"--gossip-addr=", "--join=", "--checkpoint-retain=10", "--object-store=file://" + filepath.Join(o.root(), "objects")}
 	return o
 }
 
 // root is the directory that holds the nodes' data directories.
-func (o operator) root() string { return filepath.Dir(o.n[0].dir) }
+func (o operator) root() string { return filepath.Dir(o.n[0].Dir) }
 
 // try runs a keelctl command, whose arguments are separated by spaces.
 func (o operator) try(command string) exited {

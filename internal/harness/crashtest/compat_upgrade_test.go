@@ -54,7 +54,7 @@ func TestCompatRollingUpgrade(t *testing.T) {
 		o.do("cluster upgrade finalize --yes")
 		o.do("cluster upgrade status")
 	})
-	dir := o.n[1].dir
+	dir := o.n[1].Dir
 	step("start the baseline after finalizing", func() {
 		o.terminate(1)
 		noError(t, os.CopyFS(dir+".stale", os.DirFS(dir)))
@@ -79,7 +79,7 @@ func TestCompatRollingUpgrade(t *testing.T) {
 	o.do("shard scrub")
 	o.do("shard compact 1")
 	o.terminate(0)
-	expectNativeParts(t, o.n[0].dir)
+	expectNativeParts(t, o.n[0].Dir)
 }
 
 func (o operator) startAs(i int, r release) {
@@ -104,14 +104,14 @@ func (o operator) expectExit(i, want int) {
 	o.t.Helper()
 	n := o.n[i]
 	select {
-	case <-n.gone:
+	case <-n.Done():
 	case <-time.After(90 * time.Second):
-		o.t.Fatalf("%s is still running, want exit %d", n.id, want)
+		o.t.Fatalf("%s is still running, want exit %d", n.ID, want)
 	}
-	state := n.cmd.ProcessState
-	n.cmd = nil
+	state := n.Cmd.ProcessState
+	n.up = false
 	if state.ExitCode() != want {
-		o.t.Fatalf("%s: %v, want exit %d", n.id, state, want)
+		o.t.Fatalf("%s: %v, want exit %d", n.ID, state, want)
 	}
 }
 
@@ -120,13 +120,13 @@ func (o operator) expectFailedStart(i int, r release, message string) {
 	o.t.Helper()
 	o.startAs(i, r)
 	o.expectExit(i, 1)
-	log, err := os.ReadFile(o.n[i].log)
+	log, err := os.ReadFile(o.n[i].Log)
 	noError(o.t, err)
 	log = bytes.TrimSpace(log)
 	last := string(log[bytes.LastIndexByte(log, '\n')+1:])
 	o.t.Log(last)
 	if !strings.Contains(last, message) {
-		o.t.Fatalf("%s exited without naming %q", o.n[i].id, message)
+		o.t.Fatalf("%s exited without naming %q", o.n[i].ID, message)
 	}
 }
 

@@ -46,7 +46,7 @@ func (c *nodes) fault(r *rand.Rand, kind int) {
 		if l := c.leader(1 + r.IntN(4)); l >= 0 {
 			one = l
 		}
-		what = "kill the leader " + c.n[one].id
+		what = "kill the leader " + c.n[one].ID
 		c.kill(one)
 		pause(c.t.Context(), down)
 		c.start(one)
@@ -62,20 +62,20 @@ func (c *nodes) fault(r *rand.Rand, kind int) {
 			c.start(i)
 		}
 	case 2:
-		what = fmt.Sprintf("stop %s for %v", c.n[one].id, down)
+		what = fmt.Sprintf("stop %s for %v", c.n[one].ID, down)
 		c.signal(one, syscall.SIGSTOP)
 		pause(c.t.Context(), down)
 		c.signal(one, syscall.SIGCONT)
 	case 4:
 		other := (one + 1) % len(c.n)
-		what = "kill " + c.n[one].id + " and " + c.n[other].id + ", one after the other"
+		what = "kill " + c.n[one].ID + " and " + c.n[other].ID + ", one after the other"
 		c.kill(one)
 		c.start(one)
 		c.kill(other)
 		pause(c.t.Context(), down)
 		c.start(other)
 	default:
-		what = "SIGTERM to " + c.n[one].id
+		what = "SIGTERM to " + c.n[one].ID
 		c.signal(one, syscall.SIGTERM)
 		pause(c.t.Context(), down)
 		c.kill(one)

@@ -29,10 +29,10 @@ func TestCrashLostDirectories(t *testing.T) {
 			want := int64(200)
 			for _, part := range []string{"raftlog", "groups", "raftlog groups"} {
 				i := r.IntN(len(c.n))
-				t.Logf("%s loses %s", c.n[i].id, part)
+				t.Logf("%s loses %s", c.n[i].ID, part)
 				c.kill(i)
 				for _, p := range strings.Fields(part) {
-					gone := filepath.Join(c.n[i].dir, p)
+					gone := filepath.Join(c.n[i].Dir, p)
 					if _, err := os.Stat(gone); err != nil {
 						t.Fatal(err)
 					}
@@ -63,7 +63,7 @@ func (c *nodes) wipe(i int, s *states) {
 	c.t.Helper()
 	n := c.n[i]
 	c.kill(i)
-	if err := os.Rename(n.dir, n.dir+".kept"); err != nil {
+	if err := os.Rename(n.Dir, n.Dir+".kept"); err != nil {
 		c.t.Fatal(err)
 	}
 	c.start(i)
@@ -86,10 +86,10 @@ func (c *nodes) wipe(i int, s *states) {
 		c.t.Error("a second, different init was accepted")
 	}
 	c.kill(i)
-	if err := os.RemoveAll(n.dir); err != nil {
+	if err := os.RemoveAll(n.Dir); err != nil {
 		c.t.Fatal(err)
 	}
-	if err := os.Rename(n.dir+".kept", n.dir); err != nil {
+	if err := os.Rename(n.Dir+".kept", n.Dir); err != nil {
 		c.t.Fatal(err)
 	}
 	c.start(i)

@@ -2,10 +2,8 @@ package crashtest
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"math/rand/v2"
 	"net/http"
@@ -88,7 +86,7 @@ func crashAt(t *testing.T, name string, r *rand.Rand) {
 		c.args = append(c.args, "--checkpoint-mode", "changelog")
 	}
 	for i := range c.n {
-		c.n[i].env = []string{"KEELSTATE_FAILPOINTS=" + smallLogs}
+		c.n[i].Env = []string{"KEELSTATE_FAILPOINTS=" + smallLogs}
 	}
 	way(c)
 	t.Logf("%v died", c.ids(c.died))
@@ -111,14 +109,14 @@ func crashAt(t *testing.T, name string, r *rand.Rand) {
 	}
 	for i := range c.n {
 		if c.ended(i) {
-			t.Errorf("%s has ended after all", c.n[i].id)
+			t.Errorf("%s has ended after all", c.n[i].ID)
 		}
 	}
 }
 
 func (c *run) ids(which []int) (ids []string) {
 	for _, i := range which {
-		ids = append(ids, c.n[i].id)
+		ids = append(ids, c.n[i].ID)
 	}
 	return ids
 }
@@ -134,56 +132,25 @@ func (c *run) loaded() {
 	c.serves(c.s.probe)
 }
 
-// call asks a node's failpoints over HTTP.
-func (c *run) call(i int, method, body string) ([]failpointState, error) {
-	ctx, cancel := context.WithTimeout(c.t.Context(), 10*time.Second)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, method, "http://"+c.n[i].web+"/debug/failpoints", strings.NewReader(body))
-	if err != nil {
-		return nil, err
-	}
-	req.Close = true
-	res, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return nil, err
-	}
-	defer res.Body.Close()
-	raw, err := io.ReadAll(res.Body)
-	if err != nil {
-		return nil, err
-	}
-	if res.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s: %s", res.Status, raw)
-	}
-	var list []failpointState
-	return list, json.Unmarshal(raw, &list)
-}
-
-// failpointState is what a node says of a point.
-type failpointState struct {
-	Name, Armed string
-	Hits        uint64
-}
-
 // arm makes running nodes crash when they come to the point once more, after
 // skip times.
 func (c *run) arm(skip int, which ...int) {
 	c.t.Helper()
 	c.t.Logf("arming %v, skip %d", c.ids(which), skip)
 	for _, i := range which {
-		if _, err := c.call(i, http.MethodPost, fmt.Sprintf("%s=crash@%d", c.point, skip)); err != nil && !c.ended(i) {
-			c.t.Fatalf("arming %s: %v", c.n[i].id, err)
+		if _, err := c.n[i].Failpoints(c.t.Context(), http.MethodPost, fmt.Sprintf("%s=crash@%d", c.point, skip)); err != nil && !c.ended(i) {
+			c.t.Fatalf("arming %s: %v", c.n[i].ID, err)
 		}
 	}
 }
 
 // startArmed starts a node that crashes at the point after skip times.
 func (c *run) startArmed(i, skip int) {
-	c.t.Logf("starting %s armed, skip %d", c.n[i].id, skip)
-	env := c.n[i].env
-	c.n[i].env = []string{fmt.Sprintf("KEELSTATE_FAILPOINTS=%s;%s=crash@%d", smallLogs, c.point, skip)}
+	c.t.Logf("starting %s armed, skip %d", c.n[i].ID, skip)
+	env := c.n[i].Env
+	c.n[i].Env = []string{fmt.Sprintf("KEELSTATE_FAILPOINTS=%s;%s=crash@%d", smallLogs, c.point, skip)}
 	c.start(i)
-	c.n[i].env = env
+	c.n[i].Env = env
 }
 
 // crash repeats drive until a node has ended, and fails unless it ended at the
@@ -215,12 +182,12 @@ func (c *run) crash(drive func(ctx context.Context) error) {
 	for i := range c.n {
 		// A node that does not answer is exiting, or has not started to listen yet.
 		for deadline := time.Now().Add(20 * time.Second); !c.ended(i); pause(c.t.Context(), 20*time.Millisecond) {
-			_, err := c.call(i, http.MethodDelete, "")
+			_, err := c.n[i].Failpoints(c.t.Context(), http.MethodDelete, "")
 			if err == nil {
 				break
 			}
 			if time.Now().After(deadline) {
-				c.t.Fatalf("disarming %s: %v", c.n[i].id, err)
+				c.t.Fatalf("disarming %s: %v", c.n[i].ID, err)
 			}
 		}
 	}
@@ -236,7 +203,7 @@ func (c *run) crash(drive func(ctx context.Context) error) {
 
 func (c *run) justDied() (which []int) {
 	for i := range c.n {
-		if c.n[i].cmd != nil && c.ended(i) {
+		if c.n[i].up && c.ended(i) {
 			which = append(which, i)
 		}
 	}
@@ -249,13 +216,13 @@ func (c *run) reap() {
 	c.t.Helper()
 	for _, i := range c.justDied() {
 		n := c.n[i]
-		ws, ok := n.cmd.ProcessState.Sys().(syscall.WaitStatus)
-		log, err := os.ReadFile(n.log)
+		ws, ok := n.Cmd.ProcessState.Sys().(syscall.WaitStatus)
+		log, err := os.ReadFile(n.Log)
 		words := "failpoint: crash at " + c.point + "\n"
 		if err != nil || !ok || !ws.Signaled() || ws.Signal() != syscall.SIGKILL || !strings.Contains(string(log[max(0, len(log)-4096):]), words) {
-			c.t.Fatalf("%s ended with %v, not at %s (%v)", n.id, n.cmd.ProcessState, c.point, err)
+			c.t.Fatalf("%s ended with %v, not at %s (%v)", n.ID, n.Cmd.ProcessState, c.point, err)
 		}
-		n.cmd = nil
+		n.up = false
 		c.died = append(c.died, i)
 	}
 }
@@ -264,13 +231,13 @@ func (c *run) reap() {
 func (c *run) hits() string {
 	out := make(map[string]uint64)
 	for i := range c.n {
-		list, err := c.call(i, http.MethodGet, "")
+		list, err := c.n[i].Failpoints(c.t.Context(), http.MethodGet, "")
 		if err != nil {
 			continue
 		}
 		for _, p := range list {
 			if p.Name == c.point {
-				out[c.n[i].id] = p.Hits
+				out[c.n[i].ID] = p.Hits
 			}
 		}
 	}

@@ -23,17 +23,17 @@ func TestCrashGarbageOnPorts(t *testing.T) {
 	prefixes := c.handshakes(t)
 	for round := range rounds {
 		n := c.n[round%len(c.n)]
-		for _, addr := range []string{n.raft, n.grpc, n.gossip, n.web} {
+		for _, addr := range []string{n.Raft, n.GRPC, n.Gossip, n.HTTP} {
 			throw(addr, garbage(r, prefixes))
 		}
-		throwPacket(n.gossip, garbage(r, prefixes))
+		throwPacket(n.Gossip, garbage(r, prefixes))
 	}
 	for i := range c.n {
 		if c.ended(i) {
-			t.Errorf("%s has ended", c.n[i].id)
+			t.Errorf("%s has ended", c.n[i].ID)
 		}
 		if c.logHas(i, "panic") {
-			t.Errorf("%s panicked", c.n[i].id)
+			t.Errorf("%s panicked", c.n[i].ID)
 		}
 	}
 	c.healthy()
@@ -47,7 +47,7 @@ func (c *nodes) handshakes(t *testing.T) [][]byte {
 	t.Helper()
 	out := [][]byte{nil, []byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), []byte("GET /metrics HTTP/1.1\r\n")}
 	c.kill(0)
-	l, err := net.Listen("tcp", c.n[0].raft)
+	l, err := net.Listen("tcp", c.n[0].Raft)
 	if err != nil {
 		t.Fatal(err)
 	}

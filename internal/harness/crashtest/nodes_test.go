@@ -8,12 +8,9 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
-	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -22,6 +19,7 @@ import (
 	"go.uber.org/goleak"
 
 	keel "github.com/keelstate/keelstate/client"
+	"github.com/keelstate/keelstate/internal/harness/procs"
 )
 
 var long = flag.Bool("long", os.Getenv("KEELSTATE_LONG") != "", "longer runs")
@@ -52,19 +50,13 @@ func TestMain(m *testing.M) {
 // The programs, each made once per process, as the environment says (the
 // Makefile's flags for the release build of RocksDB apply).
 var programs = map[string]func() error{
-	"node":            build("node", "../../../cmd/node"),
-	"node-failpoints": build("node-failpoints", "../../../cmd/node", "-tags", "failpoints"),
-	"keelctl":         build("keelctl", "../../../cmd/keelctl"),
+	"node":            build("node", "cmd/node"),
+	"node-failpoints": build("node-failpoints", "cmd/node", "-tags", "failpoints"),
+	"keelctl":         build("keelctl", "cmd/keelctl"),
 }
 
 func build(name, pkg string, flags ...string) func() error {
-	return sync.OnceValue(func() error {
-		args := append([]string{"build", "-o", filepath.Join(binaries, name)}, flags...)
-		if out, err := exec.Command("go", append(args, pkg)...).CombinedOutput(); err != nil {
-			return fmt.Errorf("building %s: %w: %s", name, err, out)
-		}
-		return nil
-	})
+	return sync.OnceValue(func() error { return procs.Build(filepath.Join(binaries, name), pkg, flags...) })
 }
 
 // seeded returns the random numbers of a test and says how to repeat them.
@@ -83,52 +75,20 @@ func seeded(t *testing.T) *rand.Rand {
 
 // node is one node's place: its ports and directory outlive its processes.
 type node struct {
-	id, dir, log            string
-	grpc, raft, gossip, web string
-
-	cmd  *exec.Cmd // nil while down
-	gone chan struct{}
+	*procs.Node
+	// up: it was started, and the test has not yet accounted for its exit.
+	up bool
 	// told and shot: it got SIGTERM, or SIGKILL.
 	told, shot bool
-	env        []string // added to the environment of the next process
 }
 
 type nodes struct {
 	t         *testing.T
-	n         [3]*node
+	fleet     procs.Cluster
+	n         []*node
 	program   string
 	args      []string // added to those of every process
-	engine    string
 	endpoints []string
-}
-
-// handedOut are the ports that a test of this process has or has had: none is given
-// twice, for its node may be down, or not up yet.
-var handedOut sync.Map
-
-// freePorts finds ports below the range of outgoing connections, so that nobody
-// gets one by chance while its node is down. The harness's tests use others.
-func freePorts(t *testing.T, count int) []string {
-	t.Helper()
-	var found []string
-	for range 10000 {
-		addr := fmt.Sprintf("127.0.0.1:%d", 15000+rand.IntN(7000))
-		if _, taken := handedOut.LoadOrStore(addr, true); taken {
-			continue
-		}
-		l, err := net.Listen("tcp", addr)
-		if err != nil {
-			continue
-		}
-		if err := l.Close(); err != nil {
-			t.Fatal(err)
-		}
-		if found = append(found, addr); len(found) == count {
-			return found
-		}
-	}
-	t.Fatal("no free ports")
-	return nil
 }
 
 // newNodes starts three nodes that do not form a cluster yet.
@@ -147,26 +107,35 @@ func placeNodes(t *testing.T, program, engine string) *nodes {
 	if err := errors.Join(programs[program](), programs["keelctl"]()); err != nil {
 		t.Fatal(err)
 	}
-	c := &nodes{t: t, program: program, engine: engine}
-	dir, ports := t.TempDir(), freePorts(t, 12)
-	for i := range c.n {
-		id := fmt.Sprintf("n%d", i+1)
-		c.n[i] = &node{id: id, dir: filepath.Join(dir, id), log: filepath.Join(dir, id+".log"),
-			grpc: ports[4*i], raft: ports[4*i+1], gossip: ports[4*i+2], web: ports[4*i+3]}
-		c.endpoints = append(c.endpoints, ports[4*i])
+	c := &nodes{t: t, program: program, fleet: procs.Cluster{
+		Dir: t.TempDir(), KeelctlBinary: filepath.Join(binaries, "keelctl"), Flags: []string{"--engine", engine, "--memory", "256MiB"},
+	}}
+	for range 3 {
+		c.add()
 	}
+	c.endpoints = c.fleet.Endpoints()
 	t.Cleanup(c.end)
 	return c
+}
+
+// add prepares one more node and returns its index. The endpoints do not change.
+func (c *nodes) add(flags ...string) int {
+	c.t.Helper()
+	n, err := c.fleet.Add(flags...)
+	noError(c.t, err)
+	c.n = append(c.n, &node{Node: n})
+	return len(c.n) - 1
 }
 
 func (c *nodes) end() {
 	for i := range c.n {
 		c.kill(i)
+		c.n[i].Kill() // also one that was not started through c
 		if !c.t.Failed() {
 			continue
 		}
-		if b, err := os.ReadFile(c.n[i].log); err == nil {
-			c.t.Logf("the end of the log of %s:\n%s", c.n[i].id, b[max(0, len(b)-6000):])
+		if b, err := os.ReadFile(c.n[i].Log); err == nil {
+			c.t.Logf("the end of the log of %s:\n%s", c.n[i].ID, b[max(0, len(b)-6000):])
 		}
 	}
 }
@@ -175,35 +144,15 @@ func (c *nodes) end() {
 func (c *nodes) start(i int) {
 	c.t.Helper()
 	n := c.n[i]
-	log, err := os.OpenFile(n.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	defer log.Close()
-	var seeds []string
-	for _, o := range c.n {
-		seeds = append(seeds, o.gossip)
-	}
-	args := append([]string{"--node-id", n.id, "--data-dir", n.dir, "--grpc-addr", n.grpc,
-		"--raft-addr", n.raft, "--gossip-addr", n.gossip, "--http-addr", n.web, "--join", strings.Join(seeds, ","),
-		"--engine", c.engine, "--memory", "256MiB"}, c.args...)
-	n.cmd = exec.Command(filepath.Join(binaries, c.program), args...)
-	n.cmd.Env = append(os.Environ(), n.env...)
-	n.cmd.Stdout, n.cmd.Stderr, n.cmd.SysProcAttr = log, log, childAttr()
-	if err := n.cmd.Start(); err != nil {
-		c.t.Fatal(err)
-	}
-	n.gone, n.told, n.shot = make(chan struct{}), false, false
-	go func(cmd *exec.Cmd, gone chan struct{}) {
-		_ = cmd.Wait() // how it ended is in its log
-		close(gone)
-	}(n.cmd, n.gone)
+	c.fleet.NodeBinary = filepath.Join(binaries, c.program)
+	noError(c.t, n.Launch(c.args...))
+	n.up, n.told, n.shot = true, false, false
 }
 
 func (c *nodes) signal(i int, s syscall.Signal) {
-	if n := c.n[i]; n.cmd != nil {
+	if n := c.n[i]; n.up {
 		n.told, n.shot = n.told || s == syscall.SIGTERM, n.shot || s == syscall.SIGKILL
-		_ = n.cmd.Process.Signal(s) // it may have ended by itself
+		n.Signal(s)
 	}
 }
 
@@ -211,30 +160,25 @@ func (c *nodes) signal(i int, s syscall.Signal) {
 // itself fails the test (CR4).
 func (c *nodes) kill(i int) {
 	n := c.n[i]
-	if n.cmd == nil {
+	if !n.up {
 		return
 	}
-	if c.ended(i) && !n.shot && (!n.told || n.cmd.ProcessState.ExitCode() != 0) {
-		c.t.Errorf("%s has ended by itself: %v", n.id, n.cmd.ProcessState)
+	if c.ended(i) && !n.shot && (!n.told || n.Cmd.ProcessState.ExitCode() != 0) {
+		c.t.Errorf("%s has ended by itself: %v", n.ID, n.Cmd.ProcessState)
 	}
 	c.signal(i, syscall.SIGKILL)
-	<-n.gone
-	n.cmd = nil
+	<-n.Done()
+	n.up = false
 }
 
 // ended says whether a node's process ended without being killed by us.
 func (c *nodes) ended(i int) bool {
-	select {
-	case <-c.n[i].gone:
-		return true
-	default:
-		return false
-	}
+	return c.n[i].Process != nil && !c.n[i].Running()
 }
 
 // logHas says whether a node's log, over all its processes, has a text.
 func (c *nodes) logHas(i int, text string) bool {
-	b, err := os.ReadFile(c.n[i].log)
+	b, err := os.ReadFile(c.n[i].Log)
 	return err == nil && bytes.Contains(b, []byte(text))
 }
 
@@ -242,23 +186,11 @@ func (c *nodes) logHas(i int, text string) bool {
 func (c *nodes) ctl(args ...string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
-	args = append([]string{"--endpoints", strings.Join(c.endpoints, ",")}, args...)
-	cmd := exec.CommandContext(ctx, filepath.Join(binaries, "keelctl"), args...)
-	var stderr bytes.Buffer
-	cmd.Stderr = &stderr
-	out, err := cmd.Output()
-	if err != nil {
-		return out, fmt.Errorf("keelctl %v: %w: %s", args[2:], err, bytes.TrimSpace(stderr.Bytes()))
-	}
-	return out, nil
+	return c.fleet.CtlAt(ctx, c.endpoints, args...)
 }
 
 func (c *nodes) initArgs(shards int) []string {
-	var members []string
-	for _, n := range c.n {
-		members = append(members, n.id+"="+n.raft)
-	}
-	return []string{"cluster", "init", "--nodes", strings.Join(members, ","), "--shards", strconv.Itoa(shards), "--timeout", "90s"}
+	return []string{"cluster", "init", "--nodes", c.fleet.Members(), "--shards", strconv.Itoa(shards), "--timeout", "90s"}
 }
 
 // found makes the nodes a cluster.
@@ -295,7 +227,7 @@ func (c *nodes) leader(shard int) int {
 	}
 	for _, s := range list.Items {
 		for i, n := range c.n {
-			if s.ID == shard && s.Leader == n.id {
+			if s.ID == shard && s.Leader == n.ID {
 				return i
 			}
 		}

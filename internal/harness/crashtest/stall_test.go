@@ -51,7 +51,7 @@ func TestCrashStalledLeaderServesNothingStale(t *testing.T) {
 		}
 	}()
 	for i := range 24 {
-		conn, err := grpc.NewClient(c.n[i%3].grpc, grpc.WithTransportCredentials(insecure.NewCredentials()))
+		conn, err := grpc.NewClient(c.n[i%3].GRPC, grpc.WithTransportCredentials(insecure.NewCredentials()))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -67,7 +67,7 @@ func TestCrashStalledLeaderServesNothingStale(t *testing.T) {
 					continue
 				}
 				if got < low {
-					t.Errorf("%s read %d after %d was acknowledged", c.n[i%3].id, got, low)
+					t.Errorf("%s read %d after %d was acknowledged", c.n[i%3].ID, got, low)
 				}
 				reads.Add(1)
 			}

@@ -165,7 +165,7 @@ func spoiled(c *run) {
 	c.loaded()
 	i := c.any()
 	c.kill(i)
-	stores, err := filepath.Glob(filepath.Join(c.n[i].dir, "groups", "*", "*", "store-*", "MANIFEST*"))
+	stores, err := filepath.Glob(filepath.Join(c.n[i].Dir, "groups", "*", "*", "store-*", "MANIFEST*"))
 	if err != nil || len(stores) == 0 {
 		c.t.Fatalf("no store has a MANIFEST: %v", err)
 	}
@@ -191,9 +191,9 @@ func handOver(c *run) {
 	other := (i + 1) % len(c.n)
 	c.crash(func(context.Context) error {
 		shard := fmt.Sprint(1 + c.r.IntN(2))
-		_, err := c.ctl("shard", "transfer", shard, "--to", c.n[i].id, "--timeout", "3s")
+		_, err := c.ctl("shard", "transfer", shard, "--to", c.n[i].ID, "--timeout", "3s")
 		if err == nil {
-			_, err = c.ctl("shard", "transfer", shard, "--to", c.n[other].id, "--timeout", "3s")
+			_, err = c.ctl("shard", "transfer", shard, "--to", c.n[other].ID, "--timeout", "3s")
 		}
 		return err
 	})
@@ -204,7 +204,7 @@ func handAway(c *run) {
 	c.loaded()
 	c.arm(0, 0, 1, 2)
 	c.crash(func(context.Context) error {
-		_, err := c.ctl("shard", "transfer", "1", "--to", c.n[c.any()].id, "--timeout", "3s")
+		_, err := c.ctl("shard", "transfer", "1", "--to", c.n[c.any()].ID, "--timeout", "3s")
 		return err
 	})
 }
@@ -296,7 +296,7 @@ func restoring(c *run) {
 	}
 	for i := range c.n {
 		c.kill(i)
-		if err := os.RemoveAll(c.n[i].dir); err != nil {
+		if err := os.RemoveAll(c.n[i].Dir); err != nil {
 			c.t.Fatal(err)
 		}
 	}
@@ -439,8 +439,8 @@ func (c *run) outrun() {
 // its replicas are damaged, and rebuilt under new ids.
 func (c *run) lose(i int) {
 	c.t.Helper()
-	eventually(c.t, c.n[i].id+" has cut its logs", func() error {
-		list, err := c.call(i, http.MethodGet, "")
+	eventually(c.t, c.n[i].ID+" has cut its logs", func() error {
+		list, err := c.n[i].Failpoints(c.t.Context(), http.MethodGet, "")
 		for _, p := range list {
 			if p.Name == "raftlog.cut.end" && p.Hits < 6 {
 				err = fmt.Errorf("%d times", p.Hits)
@@ -449,7 +449,7 @@ func (c *run) lose(i int) {
 		return err
 	})
 	c.kill(i)
-	if err := os.RemoveAll(filepath.Join(c.n[i].dir, "groups")); err != nil {
+	if err := os.RemoveAll(filepath.Join(c.n[i].Dir, "groups")); err != nil {
 		c.t.Fatal(err)
 	}
 }

@@ -12,15 +12,14 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"math/rand/v2"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"sync"
 	"testing"
 	"time"
+
+	"github.com/keelstate/keelstate/internal/harness/procs"
 )
 
 // The credentials of every server.
@@ -42,16 +41,19 @@ type Server struct {
 	t        testing.TB
 	binary   string
 	readOnly bool
-	sidecar  string        // what the service knows of its objects beside their bytes
-	cmd      *exec.Cmd     // nil while it is stopped
-	exited   chan struct{} // closed when cmd has ended
+	sidecar  string // what the service knows of its objects beside their bytes
+	process  *procs.Process
 	out      bytes.Buffer
 }
 
 // Run starts a service for a test, which ends it.
 func Run(t testing.TB) *Server {
 	t.Helper()
-	s := &Server{t: t, Dir: t.TempDir(), Endpoint: freeAddress(t), sidecar: t.TempDir(), binary: binary(t)}
+	addrs, err := procs.FreeAddrs(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := &Server{t: t, Dir: t.TempDir(), Endpoint: addrs[0], sidecar: t.TempDir(), binary: binary(t)}
 	if err := os.Mkdir(filepath.Join(s.Dir, Bucket), 0o750); err != nil {
 		t.Fatal(err)
 	}
@@ -81,30 +83,6 @@ func binary(t testing.TB) string {
 	return ""
 }
 
-// handedOut are the addresses that a test of this process has or has had: none is
-// given twice, for its service may be stopped.
-var handedOut sync.Map
-
-// freeAddress is below the range of outgoing connections, so that nobody gets it by
-// chance while the service is stopped; the nodes of other tests have others.
-func freeAddress(t testing.TB) string {
-	t.Helper()
-	for range 10000 {
-		addr := fmt.Sprintf("127.0.0.1:%d", 10000+rand.IntN(2000))
-		if _, taken := handedOut.LoadOrStore(addr, true); taken {
-			continue
-		}
-		if l, err := net.Listen("tcp", addr); err == nil {
-			if err := l.Close(); err != nil {
-				t.Fatal(err)
-			}
-			return addr
-		}
-	}
-	t.Fatal("no free ports")
-	return ""
-}
-
 // Start starts the service, again after Stop, and waits until it answers. One that
 // ends before, for want of its port, is started again.
 func (s *Server) Start() {
@@ -113,10 +91,8 @@ func (s *Server) Start() {
 	deadline := time.Now().Add(time.Minute)
 	for {
 		err := s.health()
-		select {
-		case <-s.exited:
+		if !s.process.Running() {
 			err = errors.New("it has ended")
-		default:
 		}
 		switch {
 		case err == nil:
@@ -126,10 +102,8 @@ func (s *Server) Start() {
 			s.t.Fatalf("versitygw at %s does not answer: %v\n%s", s.Endpoint, err, s.out.String())
 		}
 		time.Sleep(20 * time.Millisecond)
-		select {
-		case <-s.exited:
+		if !s.process.Running() {
 			s.launch()
-		default:
 		}
 	}
 }
@@ -142,17 +116,12 @@ func (s *Server) launch() {
 	if s.readOnly {
 		args = append(args, "--readonly")
 	}
-	s.cmd = exec.Command(s.binary, append(args, "posix", "--sidecar", s.sidecar, s.Dir)...)
-	s.cmd.Stdout, s.cmd.Stderr = &s.out, &s.out
-	if err := s.cmd.Start(); err != nil {
-		s.cmd = nil
+	cmd := exec.Command(s.binary, append(args, "posix", "--sidecar", s.sidecar, s.Dir)...)
+	cmd.Stdout, cmd.Stderr = &s.out, &s.out
+	var err error
+	if s.process, err = procs.Start(cmd); err != nil {
 		s.t.Fatal(err)
 	}
-	s.exited = make(chan struct{})
-	go func(cmd *exec.Cmd, exited chan struct{}) {
-		_ = cmd.Wait() // it is killed, or says why in its output
-		close(exited)
-	}(s.cmd, s.exited)
 }
 
 func (s *Server) health() error {
@@ -178,10 +147,5 @@ func (s *Server) StartReadOnly() {
 
 // Stop kills the service; what it has stored stays.
 func (s *Server) Stop() {
-	if s.cmd == nil {
-		return
-	}
-	_ = s.cmd.Process.Kill() // it may have ended
-	<-s.exited
-	s.cmd = nil
+	s.process.Kill()
 }
