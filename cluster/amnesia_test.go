@@ -17,7 +17,7 @@ import (
 	"github.com/keelstate/keelstate/cluster"
 	"github.com/keelstate/keelstate/engine/state"
 	"github.com/keelstate/keelstate/internal/base"
-	"github.com/keelstate/keelstate/internal/harness/testcluster"
+	"github.com/keelstate/keelstate/internal/testcluster"
 )
 
 // rawReplica is a bare hashicorp/raft node in memory.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/keelstate/keelstate/cluster"
 	"github.com/keelstate/keelstate/internal/base"
-	"github.com/keelstate/keelstate/internal/harness/testcluster"
+	"github.com/keelstate/keelstate/internal/testcluster"
 )
 
 func initCtx(t *testing.T, d time.Duration) context.Context {

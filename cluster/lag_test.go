@@ -9,7 +9,7 @@ import (
 
 	"github.com/keelstate/keelstate/cluster"
 	"github.com/keelstate/keelstate/internal/base"
-	"github.com/keelstate/keelstate/internal/harness/testcluster"
+	"github.com/keelstate/keelstate/internal/testcluster"
 )
 
 // A node that restarts is ready only when it holds what its leaders held; a node

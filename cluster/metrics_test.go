@@ -11,7 +11,7 @@ import (
 	"github.com/keelstate/keelstate/cluster"
 	"github.com/keelstate/keelstate/engine/state"
 	"github.com/keelstate/keelstate/internal/base"
-	"github.com/keelstate/keelstate/internal/harness/testcluster"
+	"github.com/keelstate/keelstate/internal/testcluster"
 )
 
 // Every metric of a node has the product's prefix, is there for a node that

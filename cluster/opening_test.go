@@ -11,7 +11,7 @@ import (
 	"github.com/keelstate/keelstate/cluster"
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/internal/base"
-	"github.com/keelstate/keelstate/internal/harness/testcluster"
+	"github.com/keelstate/keelstate/internal/testcluster"
 )
 
 // turnstile lets callers through once so many are inside at once, or when it is

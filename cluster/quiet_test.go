@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/keelstate/keelstate/cluster"
-	"github.com/keelstate/keelstate/internal/harness/testcluster"
+	"github.com/keelstate/keelstate/internal/testcluster"
 	"github.com/keelstate/keelstate/internal/vfs"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/keelstate/keelstate/cluster"
 	"github.com/keelstate/keelstate/engine/state"
 	"github.com/keelstate/keelstate/internal/base"
-	"github.com/keelstate/keelstate/internal/harness/testcluster"
+	"github.com/keelstate/keelstate/internal/testcluster"
 	"github.com/keelstate/keelstate/keygroup"
 )
 

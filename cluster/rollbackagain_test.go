@@ -8,7 +8,7 @@ import (
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster"
 	"github.com/keelstate/keelstate/engine"
-	"github.com/keelstate/keelstate/internal/harness/testcluster"
+	"github.com/keelstate/keelstate/internal/testcluster"
 )
 
 // A request to go back that comes when shards of a rollback to the same checkpoint

@@ -12,7 +12,7 @@ import (
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster"
 	"github.com/keelstate/keelstate/engine"
-	"github.com/keelstate/keelstate/internal/harness/testcluster"
+	"github.com/keelstate/keelstate/internal/testcluster"
 )
 
 // fullDriver opens no live store of a shard while its disk is full.

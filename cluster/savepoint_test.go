@@ -12,7 +12,7 @@ import (
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster"
 	"github.com/keelstate/keelstate/internal/base"
-	"github.com/keelstate/keelstate/internal/harness/testcluster"
+	"github.com/keelstate/keelstate/internal/testcluster"
 	"github.com/keelstate/keelstate/objectstore"
 	"github.com/keelstate/keelstate/objectstore/fault"
 	"github.com/keelstate/keelstate/snapshot"

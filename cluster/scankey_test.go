@@ -6,7 +6,7 @@ import (
 
 	"github.com/keelstate/keelstate/cluster"
 	"github.com/keelstate/keelstate/engine/state"
-	"github.com/keelstate/keelstate/internal/harness/testcluster"
+	"github.com/keelstate/keelstate/internal/testcluster"
 )
 
 // The pages of one key are from the instant at which the scan was opened,

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/keelstate/keelstate/cluster"
-	"github.com/keelstate/keelstate/internal/harness/testcluster"
+	"github.com/keelstate/keelstate/internal/testcluster"
 	"github.com/keelstate/keelstate/objectstore"
 	"github.com/keelstate/keelstate/objectstore/fault"
 )

@@ -3,7 +3,7 @@ package cluster_test
 import (
 	"testing"
 
-	"github.com/keelstate/keelstate/internal/harness/testcluster"
+	"github.com/keelstate/keelstate/internal/testcluster"
 	"github.com/keelstate/keelstate/raftfsm"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/keelstate/keelstate/internal/base"
-	"github.com/keelstate/keelstate/internal/harness/testcluster"
+	"github.com/keelstate/keelstate/internal/testcluster"
 )
 
 // TestHandOverToASlowFollower holds CL7: however often a leader is told to hand

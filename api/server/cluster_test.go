@@ -19,7 +19,7 @@ import (
 	"github.com/keelstate/keelstate/api/server"
 	"github.com/keelstate/keelstate/engine/state"
 	"github.com/keelstate/keelstate/internal/base"
-	"github.com/keelstate/keelstate/internal/harness/testcluster"
+	"github.com/keelstate/keelstate/internal/testcluster"
 )
 
 // live is a client of a real cluster of one node.

@@ -79,7 +79,7 @@ type importRule struct {
 }
 
 // compositionRoots construct the adapters (LI1).
-var compositionRoots = []string{"cmd/node", "client/keeltest/cluster", "bench", "internal/harness/testcluster", "internal/harness/sim"}
+var compositionRoots = []string{"cmd/node", "client/keeltest/cluster", "bench", "internal/testcluster", "internal/harness/sim"}
 
 func restricted() []importRule {
 	roots := func(own string) []string { return append([]string{own}, compositionRoots...) }
@@ -101,7 +101,7 @@ func restricted() []importRule {
 			allowed: []string{"api", "client", "cluster/transport", "cmd", "examples", "bench", "internal/harness/crashtest", "jepsen/wire"},
 		},
 		{why: "only engine/rocks knows RocksDB", targets: []string{"github.com/linxGnu/grocksdb"}, allowed: []string{"engine/rocks"}},
-		{why: "the S3 service is for tests of what stores objects", targets: []string{"internal/harness/s3server"}, allowed: []string{"objectstore/s3", "cmd/node", "snapshot", "cluster", "internal/harness/testcluster", "bench", "jepsen"}},
+		{why: "the S3 service is for tests of what stores objects", targets: []string{"internal/harness/s3server"}, allowed: []string{"objectstore/s3", "cmd/node", "snapshot", "cluster", "internal/testcluster", "bench", "jepsen"}},
 		{why: "only harnesses start node processes", targets: []string{"internal/harness/procs"}, allowed: []string{"internal/harness", "bench", "jepsen"}},
 		{why: "only objectstore/s3 knows minio-go", targets: []string{"github.com/minio/minio-go"}, allowed: []string{"objectstore/s3"}},
 		{why: "only cluster/gossip knows memberlist", targets: []string{"github.com/hashicorp/memberlist"}, allowed: []string{"cluster/gossip"}},
@@ -109,11 +109,11 @@ func restricted() []importRule {
 		// LI3
 		{
 			why:     "the client API is known to the edges only",
-			targets: []string{"api"}, allowed: []string{"api", "client", "cmd", "examples", "jepsen", "bench", "internal/harness/testcluster", "internal/harness/crashtest"},
+			targets: []string{"api"}, allowed: []string{"api", "client", "cmd", "examples", "jepsen", "bench", "internal/testcluster", "internal/harness/crashtest"},
 		},
 		{
 			why:     "the client is for those outside the cluster",
-			targets: []string{"client"}, allowed: []string{"client", "cmd", "examples", "jepsen", "bench", "internal/harness/testcluster", "internal/harness/crashtest", "internal/harness/sim"},
+			targets: []string{"client"}, allowed: []string{"client", "cmd", "examples", "jepsen", "bench", "internal/testcluster", "internal/harness/crashtest", "internal/harness/sim"},
 		},
 		{
 			why:     "the cluster is started by composition roots and served by api/server",
@@ -121,9 +121,9 @@ func restricted() []importRule {
 		},
 		{
 			why: "harnesses are imported only by tests and by each other",
-			targets: []string{"internal/harness/testcluster", "internal/harness/metamorphic", "internal/lint", "internal/ci",
+			targets: []string{"internal/testcluster", "internal/harness/metamorphic", "internal/lint", "internal/ci",
 				"internal/memnet"},
-			allowed: []string{"internal/harness/testcluster", "internal/harness/metamorphic", "internal/ci", "internal/harness/sim", "client/keeltest"},
+			allowed: []string{"internal/testcluster", "internal/harness/metamorphic", "internal/ci", "internal/harness/sim", "client/keeltest"},
 		},
 	}
 }

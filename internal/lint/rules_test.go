@@ -51,7 +51,7 @@ func TestRuleEdges(t *testing.T) {
 		{in("snapshot/x.go", "raftfsm"), true},
 		{in("cmd/keelctl/x.go", "cluster"), true},
 		{in("examples/flights/x.go", "engine/mem"), true},
-		{in("raftfsm/x.go", "internal/harness/testcluster"), true},
+		{in("raftfsm/x.go", "internal/testcluster"), true},
 		{out("cluster/x.go", "github.com/hashicorp/raft"), false},
 		{out("cluster/raftlog/x.go", "github.com/hashicorp/raft"), false},
 		{out("raftfsm/raftadapter.go", "github.com/hashicorp/raft"), false},

@@ -15,7 +15,7 @@ var (
 	slowTrees = []string{
 		"api/server", "bench", "client/keeltest", "cmd", "examples", "jepsen", "objectstore/s3",
 		"internal/ci", "internal/harness/compat", "internal/harness/crashtest", "internal/failpoint", "internal/lint",
-		"internal/harness/metamorphic", "internal/harness/s3server", "internal/harness/sim", "internal/harness/testcluster",
+		"internal/harness/metamorphic", "internal/harness/s3server", "internal/harness/sim", "internal/testcluster",
 	}
 	slowPackages = []string{"client", "cluster", "cluster/gossip", "cluster/transport", "engine/rocks"}
 )

@@ -15,4 +15,7 @@
 //	     and its host's connections are reset. Files stay as they are.
 //	TC3  All nodes are stopped when the test ends, and if it failed the state of
 //	     each is printed first.
+//
+// It cannot move under internal/harness: client/keeltest/cluster returns a Cluster,
+// so this import path is part of the exported API.
 package testcluster
