@@ -99,7 +99,8 @@ func (b *Batch) check(err error, ordinal int) {
 
 // Result is what became of a batch.
 type Result struct {
-	// Parts has one entry per shard, in the order of the shards' first keys.
+	// Parts has one entry per shard, in the order of the shards' first keys. A
+	// shard that was merged during the call may have several.
 	Parts []PartResult
 }
 
@@ -148,21 +149,32 @@ func (p *Pending) Wait(ctx context.Context) (Result, error) {
 		return Result{}, p.err
 	}
 	var r Result
-	var first error
-	for _, part := range p.parts {
-		e := p.client.wait(ctx, part)
+	p.client.collect(ctx, p.parts, &r)
+	for i := range r.Parts {
+		if e := r.Parts[i].Err; e != nil {
+			return r, e
+		}
+	}
+	return r, nil
+}
+
+// collect waits for parts, and for those that continue them, and adds them to r.
+func (c *Client) collect(ctx context.Context, parts []*part, r *Result) {
+	for _, part := range parts {
+		e := c.wait(ctx, part)
+		if e == nil && part.write.next != nil {
+			c.collect(ctx, part.write.next, r)
+			continue
+		}
 		pr := PartResult{Shard: part.shard, Err: e}
 		for _, m := range part.content.Mutations {
 			pr.Ordinals = append(pr.Ordinals, int(m.Ordinal))
 		}
 		if e == nil {
 			pr.Token, pr.Replayed = tokenOf(part.write.token), part.write.replayed
-		} else if first == nil {
-			first = e
 		}
 		r.Parts = append(r.Parts, pr)
 	}
-	return r, first
 }
 
 // Commit is Start and Wait.
@@ -171,7 +183,7 @@ func (b *Batch) Commit(ctx context.Context) (Result, error) {
 	defer cancel()
 	p := b.Start(ctx)
 	r, err := p.Wait(ctx)
-	if !endedUnapplied(err) || len(p.parts) != 1 {
+	if !endedUnapplied(err) || len(r.Parts) != 1 {
 		return r, err
 	}
 	// The session had run out before the call: nothing of it was applied, and

@@ -37,13 +37,15 @@ type Client struct {
 	mu struct {
 		sync.Mutex
 		closed  bool
-		nodes   map[string]*node  // by address
-		leaders map[uint64]string // shard -> node id, newest belief
-		turn    map[uint64]int    // shard -> replica asked last, where no leader is known
-		session *session          // nil before the first write and after an end
-		over    *Error            // why the one session has ended (WithOneSession)
-		opening chan struct{}     // closed when the session being opened is there or failed
-		lastErr error             // why the topology could not be learned
+		nodes   map[string]*node     // by address
+		leaders map[uint64]string    // shard -> node id, newest belief
+		turn    map[uint64]int       // shard -> replica asked last, where no leader is known
+		session *session             // nil before the first write and after an end
+		over    *Error               // why the one session has ended (WithOneSession)
+		opening chan struct{}        // closed when the session being opened is there or failed
+		lastErr error                // why the topology could not be learned
+		silent  map[string]time.Time // address -> when it last failed to answer
+		unwatch context.CancelFunc   // moves the topology watch to the next node
 	}
 }
 
@@ -73,8 +75,10 @@ func Open(ctx context.Context, endpoints []string, opts ...Option) (*Client, err
 	c.mu.nodes = make(map[string]*node)
 	c.mu.leaders = make(map[uint64]string)
 	c.mu.turn = make(map[uint64]int)
-	c.wg.Add(1)
+	c.mu.silent = make(map[string]time.Time)
+	c.wg.Add(2)
 	go c.follow()
+	go c.checkMembers()
 	return c, nil
 }
 
@@ -210,7 +214,8 @@ func RetryFor(d time.Duration) CallOption {
 func withoutBudget(o *callOptions) { o.free = true }
 
 // Call runs f, which must be idempotent, on a connection to any node that can
-// be reached: the endpoints in order, then the nodes learned. f returns the
+// be reached: the endpoints in order, then the nodes learned, but last those
+// that did not answer before. f returns the
 // error of a generated gRPC client, and Call gives it the form of this package.
 // An attempt that exceeds the client's attempt timeout, or that of the options,
 // is given up. While no node answers Call tries again until the context ends.
@@ -228,7 +233,7 @@ func (c *Client) Call(ctx context.Context, f func(context.Context, grpc.ClientCo
 	var failingSince time.Time
 	for round := 0; ; round++ {
 		again = false
-		for _, address := range c.candidates() {
+		for _, address := range c.responsiveFirst() {
 			n, err := c.node(address)
 			if err != nil {
 				return err
@@ -237,6 +242,7 @@ func (c *Client) Call(ctx context.Context, f func(context.Context, grpc.ClientCo
 			err = f(attempt, n.conn)
 			timedOut := attempt.Err() != nil
 			done()
+			c.noteAnswer(address, err)
 			if err == nil {
 				return nil
 			}

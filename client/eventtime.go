@@ -2,6 +2,7 @@ package keel
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -72,11 +73,18 @@ func (k *Keyspace) AdvanceWatermark(ctx context.Context, t time.Time) error {
 		return err
 	}
 	m := Mutation{pb: &keelstatepb.Mutation{State: newest, Op: keelstatepb.MutationOp_MUTATION_OP_WATERMARK}}.At(t)
-	b := k.client.Batch()
-	for _, shard := range k.client.topo.Load().table.Entries() {
-		m.group = &shard.Range.Lo
-		b.Add(m)
+	// A watermark has no key to follow. It is idempotent, so it is sent again to all
+	// shards until one version of the shard map has taken it.
+	for {
+		b, shards := k.client.Batch(), k.client.topo.Load().table.Entries()
+		for _, shard := range shards {
+			m.group = &shard.Range.Lo
+			b.Add(m)
+		}
+		_, err = b.Commit(ctx)
+		changed := !slices.Equal(shards, k.client.topo.Load().table.Entries())
+		if again := errors.Is(err, ErrWrongRange) || err == nil && changed; !again {
+			return err
+		}
 	}
-	_, err = b.Commit(ctx)
-	return err
 }

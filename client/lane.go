@@ -17,14 +17,15 @@ const maxInternal = 3
 // write is one request to one shard under one session number.
 type write struct {
 	number   uint64
-	shard    uint64
+	part     *part
 	content  *keelstatepb.WriteRequest // mutations, preconditions, atomic; never changed
-	groups   keygroup.Range            // the smallest range with all its key groups
 	size     int
 	done     chan struct{} // closed when token, replayed and err are final
 	token    *keelstatepb.Token
 	replayed bool
 	err      *Error
+	// next, final with done, continues the write after a change of the shard map.
+	next []*part
 
 	// Guarded by the lane.
 	resolved bool // done is closed
@@ -33,6 +34,10 @@ type write struct {
 	maybe    bool // some attempt may have been applied
 	internal int  // answers of ErrInternal
 	foreign  foreign
+	piece    bool // other writes have the same number
+	// gate: the shard's record of this number does not prove that the writes before
+	// it were executed. Nothing is sent behind it until it has left the window.
+	gate bool
 	// The newest attempt, and the pipe that it is on.
 	exchange *writeX
 	pipe     *writePipe
@@ -51,6 +56,7 @@ type write struct {
 type lane struct {
 	session *session
 	shard   uint64
+	rng     keygroup.Range // a lane is replaced when its shard gets another range
 
 	mu sync.Mutex
 	// window holds the writes from the lowest open one on, by number. A resolved
@@ -58,6 +64,12 @@ type lane struct {
 	window []*write
 	space  chan struct{} // closed when the window shrinks, then replaced
 	ended  *Error
+	gates  int // in the window
+	// drained is set when the lane is to be replaced and sends nothing more. It gets
+	// a value when nothing is in flight.
+	drained chan struct{}
+	// settling says that the shard map may have changed since the last final answer.
+	settling bool
 
 	// attempt counts the generations of sends; answers to an older one still
 	// resolve writes but do not break the lane again.
@@ -88,8 +100,8 @@ func (c *cause) add(atOnce bool, after time.Duration) {
 	c.set = true
 }
 
-func newLane(s *session, shard uint64) *lane {
-	return &lane{session: s, shard: shard, space: make(chan struct{}), news: make(chan struct{}, 1)}
+func newLane(s *session, e keygroup.Entry) *lane {
+	return &lane{session: s, shard: uint64(e.Shard), rng: e.Range, space: make(chan struct{}), news: make(chan struct{}, 1)}
 }
 
 // add numbers a write and sends it, or leaves it to the resumption of a broken
@@ -116,7 +128,7 @@ func (l *lane) add(ctx context.Context, w *write) *Error {
 	defer l.mu.Unlock()
 	w.number = l.session.number.Add(1)
 	l.window = append(l.window, w)
-	if l.broken {
+	if l.broken || l.gates > 0 {
 		return nil
 	}
 	if pipe, r, ok := l.targetLocked(); ok {
@@ -142,7 +154,11 @@ func (l *lane) previousLocked(i int) uint64 {
 // is nowhere.
 func (l *lane) targetLocked() (*writePipe, route, bool) {
 	c := l.session.client
-	r, err := c.routeTo(l.shard)
+	r, err := c.routeTo(l.rng)
+	if l.drained != nil || r.shard != l.shard || r.rng != l.rng {
+		l.session.mapChanged()
+		l.settling, err = true, newError(ErrStaleEpoch, OutcomeNotApplied, "the shard map has changed")
+	}
 	if err == nil {
 		var n *node
 		if n, err = c.node(r.address); err == nil {
@@ -154,7 +170,7 @@ func (l *lane) targetLocked() (*writePipe, route, bool) {
 	return nil, r, false
 }
 
-// sendAllLocked sends every open write, in order.
+// sendAllLocked sends every open write up to the first gate, in order.
 func (l *lane) sendAllLocked() {
 	if len(l.window) == 0 {
 		return
@@ -164,16 +180,15 @@ func (l *lane) sendAllLocked() {
 		return
 	}
 	previous := uint64(0)
-	// A copy: a write that cannot be sent is resolved, which moves the window.
-	for _, w := range append([]*write(nil), l.window...) {
-		if w.resolved {
-			continue
-		}
-		if !l.sendLocked(pipe, w, previous, &r) {
-			return
-		}
+	for _, w := range l.window {
 		if !w.resolved {
+			if !l.sendLocked(pipe, w, previous, &r) {
+				return
+			}
 			previous = w.number
+		}
+		if w.gate {
+			return
 		}
 	}
 }
@@ -181,12 +196,6 @@ func (l *lane) sendAllLocked() {
 // sendLocked sends one write; it breaks the lane and is false if it cannot.
 func (l *lane) sendLocked(pipe *writePipe, w *write, previous uint64, r *route) bool {
 	c := l.session.client
-	if e, ok := r.topo.table.Shard(base.GroupID(l.shard)); !ok || !e.Range.ContainsRange(w.groups) {
-		// The map changed under an open write. Its groups have to be routed
-		// anew, by the caller: here only this shard is known.
-		l.resolveLocked(w, nil, l.outcomeOf(w, newError(ErrWrongRange, OutcomeNotApplied, "the shard map has changed")))
-		return true
-	}
 	if !w.sent {
 		w.incarnation = r.topo.incarnation
 	}
@@ -252,8 +261,10 @@ func (l *lane) answer(w *write, attempt uint64, node, address string, res *keels
 	case w.resolved:
 	case e == nil:
 		w.replayed = res.GetReplayed()
-		l.failures, l.why = 0, nil
+		l.failures, l.why, l.settling = 0, nil, false
 		l.resolveLocked(w, res.GetToken(), nil)
+	case err == nil && e.Code == base.ErrWrongRange.Reason && e.Field == base.FieldAtomic:
+		l.finalLocked(w, res, dividedError())
 	case final(e, err):
 		l.finalLocked(w, res, e)
 	case e.Code == base.ErrInternal.Reason && err == nil && w.internal+1 >= maxInternal:
@@ -285,7 +296,7 @@ func (l *lane) finalLocked(w *write, res *keelstatepb.WriteResult, e *Error) {
 		// The state may have been dropped after an attempt was applied.
 		e.Outcome = OutcomeUnknown
 	}
-	l.failures, l.why = 0, nil
+	l.failures, l.why, l.settling = 0, nil, false
 	l.resolveLocked(w, res.GetToken(), e)
 }
 
@@ -302,6 +313,7 @@ func (l *lane) retryLocked(w *write, node string, e *Error, err error, current b
 		return
 	}
 	l.why = rootCause(l.why, e)
+	l.settling = l.settling || unsettled(e)
 	switch e.Code {
 	case base.ErrNotLeader.Reason:
 		l.breakLocked(c.misrouted(l.shard, node, e) && l.failures == 0, 0)
@@ -311,12 +323,12 @@ func (l *lane) retryLocked(w *write, node string, e *Error, err error, current b
 	case base.ErrStaleEpoch.Reason, base.ErrWrongRange.Reason, base.ErrNoSuchShard.Reason:
 		c.misrouted(l.shard, node, e)
 		c.refresh()
-		l.breakLocked(false, e.RetryAfter)
+		l.breakLocked(false, retryAfter(e, l.failures))
 	case base.ErrOverloaded.Reason, base.ErrSessionWindow.Reason, base.ErrSessionStale.Reason:
 		l.breakLocked(false, e.RetryAfter)
 	default:
 		c.misrouted(l.shard, node, e)
-		l.breakLocked(false, e.RetryAfter)
+		l.breakLocked(false, retryAfter(e, l.failures))
 	}
 }
 
@@ -329,10 +341,16 @@ func (l *lane) breakLocked(atOnce bool, after time.Duration) {
 
 // resumeLocked starts the resumption of a broken lane when nothing is in flight.
 func (l *lane) resumeLocked() {
+	if l.drained != nil {
+		if l.inFlight == 0 {
+			signal(l.drained)
+		}
+		return
+	}
 	if !l.broken || l.inFlight > 0 || l.resuming || l.ended != nil {
 		return
 	}
-	wait := max(l.session.client.opts.backoff(l.failures), l.cause.retryAfter)
+	wait := max(l.session.client.opts.retryPause(l.failures, l.settling), l.cause.retryAfter)
 	if l.cause.atOnce {
 		wait = 0
 	}
@@ -378,10 +396,7 @@ const leaderGrace = 500 * time.Millisecond
 // newLeader takes in that a node has become the leader: a resumption stops
 // waiting, and what the former leader does not answer soon is taken back.
 func (l *lane) newLeader(node string) {
-	select {
-	case l.news <- struct{}{}:
-	default:
-	}
+	signal(l.news)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.inFlight == 0 || l.node == node || l.ended != nil || !l.session.client.start() {
@@ -412,6 +427,15 @@ func (l *lane) takeBack(before time.Time, atOnce bool) {
 	}
 	c := l.session.client
 	c.opts.log.Warn("a node gave no answer in time; trying another", "node", l.node, "shard", l.shard, "open", l.inFlight)
+	l.abandonLocked()
+	c.misrouted(l.shard, l.node, &Error{})
+	c.refresh()
+	l.why = deadlineError(context.DeadlineExceeded, OutcomeUnknown).at(l.address)
+	l.breakLocked(atOnce, 0)
+}
+
+// abandonLocked stops waiting for the attempts in flight.
+func (l *lane) abandonLocked() {
 	for _, w := range l.window {
 		if w.flying {
 			unsent, _ := w.pipe.recall(w.exchange)
@@ -419,12 +443,8 @@ func (l *lane) takeBack(before time.Time, atOnce bool) {
 			w.maybe, w.flying = w.maybe || !unsent, false
 		}
 	}
-	c.misrouted(l.shard, l.node, &Error{})
-	c.refresh()
-	l.why = deadlineError(context.DeadlineExceeded, OutcomeUnknown).at(l.address)
 	l.attempt++ // answers still to come belong to the past
 	l.inFlight = 0
-	l.breakLocked(atOnce, 0)
 }
 
 // withdraw handles the end of a caller's context and returns the caller's result.
@@ -476,8 +496,11 @@ func (l *lane) resolveLocked(w *write, token *keelstatepb.Token, e *Error) {
 	}
 	close(w.done)
 	l.session.client.bytes.Release(int64(w.size))
-	n := 0
+	n, gates := 0, l.gates
 	for n < len(l.window) && l.window[n].resolved {
+		if l.window[n].gate {
+			l.gates--
+		}
 		n++
 	}
 	if n > 0 {
@@ -486,6 +509,9 @@ func (l *lane) resolveLocked(w *write, token *keelstatepb.Token, e *Error) {
 		l.window = l.window[:rest]
 		close(l.space)
 		l.space = make(chan struct{})
+	}
+	if l.gates < gates && len(l.window) > 0 {
+		l.breakLocked(true, 0) // to send what has waited behind the gate
 	}
 }
 

@@ -27,6 +27,7 @@ type options struct {
 	window         int
 	maxBytes       int64
 	oneSession     bool
+	memberCheck    time.Duration
 }
 
 // Bounds that follow from the server's limits (engine/state, raftfsm).
@@ -59,6 +60,7 @@ func defaults() options {
 		retryFloor:     10,
 		window:         maxWindow,
 		maxBytes:       64 << 20,
+		memberCheck:    5 * time.Second,
 	}
 }
 

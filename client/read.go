@@ -10,43 +10,53 @@ import (
 	"github.com/keelstate/keelstate/keygroup"
 )
 
-// shardOf returns the shard of a key.
-func (c *Client) shardOf(ctx context.Context, cl *cell) (uint64, error) {
+// groupOf returns the range that holds just the key group of a key.
+func (c *Client) groupOf(ctx context.Context, cl *cell) (keygroup.Range, error) {
 	if cl.err != nil {
-		return 0, cl.err
+		return keygroup.Range{}, cl.err
 	}
 	if err := c.Ready(ctx); err != nil {
-		return 0, err
+		return keygroup.Range{}, err
 	}
-	t := c.topo.Load()
-	g, err := keygroup.GroupOfKey(cl.keyType, cl.key, t.table.M())
+	g, err := cl.keyGroup(c.topo.Load().table.M())
 	if err != nil {
-		return 0, invalid("key", err.Error())
+		return keygroup.Range{}, invalid("key", err.Error())
 	}
-	e, _ := t.table.Find(g)
-	return uint64(e.Shard), nil
+	return keygroup.Range{Lo: g, Hi: g + 1}, nil
 }
 
-// query asks one shard, linearizably, as often as it takes.
-func (c *Client) query(ctx context.Context, shard uint64, queries []*keelstatepb.Query) (*keelstatepb.ReadResult, error) {
+// shardOf returns the shard that has a key group now.
+func (c *Client) shardOf(g keygroup.Group) uint64 {
+	e, _ := c.topo.Load().table.Find(g)
+	return uint64(e.Shard)
+}
+
+// query asks the shard of some key groups, linearizably, as often as it takes. The
+// error is errRemapped if they no longer share a shard.
+func (c *Client) query(ctx context.Context, groups keygroup.Range, queries []*keelstatepb.Query) (*keelstatepb.ReadResult, *Error) {
 	c.budget.called()
 	size := 64
 	for i, q := range queries {
 		if e := checkQuery(q); e != nil {
-			e.Shard, e.Ordinal = shard, i
+			e.Shard, e.Ordinal = c.shardOf(groups.Lo), i
 			return nil, e
 		}
 		size += querySize(q)
 	}
 	if size > maxReadBytes {
 		e := tooLarge("queries", fmt.Sprintf("%d bytes of queries for one shard, at most %d", size, maxReadBytes))
-		e.Shard = shard
+		e.Shard = c.shardOf(groups.Lo)
 		return nil, e
 	}
 	var others foreign
 	var why *Error
+	var pace pacer
 	for n := 0; ; n++ {
-		res, node, e := c.queryOnce(ctx, shard, queries, size)
+		res, r, e := c.queryOnce(ctx, groups, queries, size)
+		if e == errRemapped {
+			return nil, e
+		}
+		shard, node := r.shard, r.node
 		if e == nil {
 			c.answered(shard, node)
 			return res, nil
@@ -65,12 +75,7 @@ func (c *Client) query(ctx context.Context, shard uint64, queries []*keelstatepb
 			c.noteIncarnation(e)
 			return nil, e
 		}
-		wait := max(c.opts.backoff(n), e.RetryAfter)
-		if c.reroute(shard, node, e) && n == 0 {
-			wait = 0
-		} else {
-			wait = max(wait, c.budget.take())
-		}
+		wait := pace.next(c, n, shard, node, e)
 		if !pause(ctx, wait) {
 			return nil, expired(ctx.Err(), why)
 		}
@@ -109,14 +114,17 @@ func readAgain(e *Error) bool {
 	return e.Retryable
 }
 
-func (c *Client) queryOnce(ctx context.Context, shard uint64, queries []*keelstatepb.Query, size int) (*keelstatepb.ReadResult, string, *Error) {
-	r, err := c.routeTo(shard)
+func (c *Client) queryOnce(ctx context.Context, groups keygroup.Range, queries []*keelstatepb.Query, size int) (*keelstatepb.ReadResult, route, *Error) {
+	r, err := c.routeTo(groups)
+	if !r.rng.ContainsRange(groups) {
+		return nil, r, errRemapped
+	}
 	if err != nil {
-		return nil, "", asError(err)
+		return nil, r, asError(err)
 	}
 	n, err := c.node(r.address)
 	if err != nil {
-		return nil, r.node, asError(err)
+		return nil, r, asError(err)
 	}
 	type outcome struct {
 		res *keelstatepb.ReadResult
@@ -124,34 +132,34 @@ func (c *Client) queryOnce(ctx context.Context, shard uint64, queries []*keelsta
 	}
 	answer := make(chan outcome, 1)
 	x := &readX{
-		req: &keelstatepb.ReadRequest{Shard: shard, Epoch: r.epoch, Incarnation: r.topo.incarnation,
+		req: &keelstatepb.ReadRequest{Shard: r.shard, Epoch: r.epoch, Incarnation: r.topo.incarnation,
 			MetadataRevision: c.revision.Load(), Queries: queries},
 		size: size,
 		done: func(res *keelstatepb.ReadResult, err error, _ bool) { answer <- outcome{res, err} },
 	}
 	pipe := n.reads()
 	if err := pipe.enqueue(x); err != nil {
-		return nil, r.node, fromNode(r.address, err)
+		return nil, r, fromNode(r.address, err)
 	}
 	attempt, cancel := context.WithTimeout(ctx, c.opts.attemptTimeout)
 	defer cancel()
 	select {
 	case <-attempt.Done():
 		pipe.drop(x)
-		return nil, r.node, deadlineError(attempt.Err(), OutcomeNotApplied).at(r.address)
+		return nil, r, deadlineError(attempt.Err(), OutcomeNotApplied).at(r.address)
 	case o := <-answer:
 		switch {
 		case o.err != nil:
 			e := fromNode(r.address, o.err)
 			e.stream = true
-			return nil, r.node, e
+			return nil, r, e
 		case o.res.GetError() != nil:
-			return nil, r.node, fromDetail(o.res.GetError())
+			return nil, r, fromDetail(o.res.GetError())
 		case len(o.res.GetAnswers()) != len(queries):
-			return nil, r.node, newError(ErrInternal, OutcomeNotApplied, "the node answered another number of queries")
+			return nil, r, newError(ErrInternal, OutcomeNotApplied, "the node answered another number of queries")
 		}
 		c.sawBarrier(o.res.GetToken().GetBarrier())
-		return o.res, r.node, nil
+		return o.res, r, nil
 	}
 }
 
@@ -159,18 +167,18 @@ func (c *Client) queryOnce(ctx context.Context, shard uint64, queries []*keelsta
 func (c *Client) ask(ctx context.Context, cl *cell, q *keelstatepb.Query) (*keelstatepb.Answer, Token, error) {
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()
-	shard, err := c.shardOf(ctx, cl)
+	group, err := c.groupOf(ctx, cl)
 	if err != nil {
 		return nil, Token{}, harmless(err)
 	}
-	res, err := c.query(ctx, shard, []*keelstatepb.Query{q})
-	if err != nil {
-		return nil, Token{}, err
+	res, e := c.query(ctx, group, []*keelstatepb.Query{q})
+	if e != nil {
+		return nil, Token{}, e
 	}
 	a := res.Answers[0]
 	if a.GetError() != nil {
 		e := fromDetail(a.GetError())
-		e.Shard, e.Outcome = shard, OutcomeNotApplied
+		e.Shard, e.Outcome = c.shardOf(group.Lo), OutcomeNotApplied
 		return nil, Token{}, e
 	}
 	return a, tokenOf(res.GetToken()), nil
@@ -189,6 +197,7 @@ type ReadBatch struct {
 
 type readQuery struct {
 	cell   cell
+	group  keygroup.Group
 	q      *keelstatepb.Query
 	answer func(*keelstatepb.Answer, Token, error)
 }
@@ -217,13 +226,25 @@ func (b *ReadBatch) Do(ctx context.Context) error {
 	}
 	ctx, cancel := b.client.bounded(ctx)
 	defer cancel()
-	var shards []uint64
-	byShard := make(map[uint64][]int)
+	all := make([]int, len(b.queries))
 	for i := range b.queries {
-		s, err := b.client.shardOf(ctx, &b.queries[i].cell)
+		g, err := b.client.groupOf(ctx, &b.queries[i].cell)
 		if err != nil {
 			return b.fail(harmless(err))
 		}
+		all[i], b.queries[i].group = i, g.Lo
+	}
+	return b.askShards(ctx, all)
+}
+
+// askShards runs the queries at the given positions, all shards at once.
+func (b *ReadBatch) askShards(ctx context.Context, at []int) error {
+	var shards []uint64
+	byShard := make(map[uint64][]int)
+	t := b.client.topo.Load()
+	for _, i := range at {
+		e, _ := t.table.Find(b.queries[i].group)
+		s := uint64(e.Shard)
 		if byShard[s] == nil {
 			shards = append(shards, s)
 		}
@@ -231,7 +252,7 @@ func (b *ReadBatch) Do(ctx context.Context) error {
 	}
 	errs := make(chan error, len(shards))
 	for _, s := range shards {
-		go func() { errs <- b.ask(ctx, s, byShard[s]) }()
+		go func() { errs <- b.ask(ctx, byShard[s]) }()
 	}
 	var first error
 	for range shards {
@@ -252,7 +273,7 @@ func (b *ReadBatch) fail(err error) error {
 
 // ask runs the queries at the given positions, which belong to one shard, in as
 // many requests as they take.
-func (b *ReadBatch) ask(ctx context.Context, shard uint64, at []int) error {
+func (b *ReadBatch) ask(ctx context.Context, at []int) error {
 	var first error
 	for len(at) > 0 {
 		n, bytes := 0, 0
@@ -260,7 +281,7 @@ func (b *ReadBatch) ask(ctx context.Context, shard uint64, at []int) error {
 			bytes += querySize(b.queries[at[n]].q)
 			n++
 		}
-		again, err := b.askChunk(ctx, shard, at[:n])
+		again, err := b.askChunk(ctx, at[:n])
 		if err != nil && first == nil {
 			first = err
 		}
@@ -271,12 +292,17 @@ func (b *ReadBatch) ask(ctx context.Context, shard uint64, at []int) error {
 
 // askChunk runs one request. It returns the queries whose answers did not fit
 // beside the others', which then get no answer here.
-func (b *ReadBatch) askChunk(ctx context.Context, shard uint64, at []int) (again []int, first error) {
+func (b *ReadBatch) askChunk(ctx context.Context, at []int) (again []int, first error) {
 	queries := make([]*keelstatepb.Query, len(at))
+	groups := keygroup.Range{Lo: b.queries[at[0]].group}
 	for j, i := range at {
 		queries[j] = b.queries[i].q
+		groups.Lo, groups.Hi = min(groups.Lo, b.queries[i].group), max(groups.Hi, b.queries[i].group+1)
 	}
-	res, err := b.client.query(ctx, shard, queries)
+	res, err := b.client.query(ctx, groups, queries)
+	if err == errRemapped {
+		return nil, b.askShards(ctx, at)
+	}
 	if err != nil {
 		for _, i := range at {
 			b.queries[i].answer(nil, Token{}, err)
@@ -295,7 +321,7 @@ func (b *ReadBatch) askChunk(ctx context.Context, shard uint64, at []int) (again
 			again = append(again, i)
 		default:
 			e := fromDetail(a.GetError())
-			e.Shard, e.Ordinal, e.Outcome = shard, i, OutcomeNotApplied
+			e.Shard, e.Ordinal, e.Outcome = b.client.shardOf(groups.Lo), i, OutcomeNotApplied
 			b.queries[i].answer(nil, Token{}, e)
 			if first == nil {
 				first = e

@@ -213,7 +213,7 @@ func TestDeadlineTakesBackWhatWasNotSent(t *testing.T) {
 	f.setScript(once(deed{refuse: base.ErrOverloaded}))
 	first := v.client.Batch().Add(v.SetOp("a", "x")).Start(testContext(t))
 	waitFor(t, func() bool { // the lane is broken and sleeps for long
-		l, _ := v.client.mu.session.lane(1)
+		l, _ := v.client.mu.session.lane(t.Context(), 0)
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		return l.broken && l.inFlight == 0

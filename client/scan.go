@@ -17,19 +17,19 @@ func (c *Client) scanCell(ctx context.Context, cl cell, keysOnly bool, limit uin
 	return func(yield func(*keelstatepb.ScanItem, error) bool) {
 		ctx, cancel := c.bounded(ctx)
 		defer cancel()
-		shard, err := c.shardOf(ctx, &cl)
+		group, err := c.groupOf(ctx, &cl)
 		if err != nil {
 			yield(nil, harmless(err))
 			return
 		}
 		if e := checkQuery(&keelstatepb.Query{Key: cl.key, Namespace: cl.namespace}); e != nil {
-			e.Shard = shard
+			e.Shard = c.shardOf(group.Lo)
 			yield(nil, e)
 			return
 		}
-		req := &keelstatepb.ScanRequest{Shard: shard, State: cl.state, FilterKey: true, Key: cl.key,
+		req := &keelstatepb.ScanRequest{State: cl.state, FilterKey: true, Key: cl.key,
 			FilterNamespace: true, Namespace: cl.namespace, KeysOnly: keysOnly, Limit: limit}
-		for it, err := range c.scanShard(ctx, req) {
+		for it, err := range c.scanGroups(ctx, req, group) {
 			if !yield(it, err) || err != nil {
 				return
 			}
@@ -37,18 +37,20 @@ func (c *Client) scanCell(ctx context.Context, cl cell, keysOnly bool, limit uin
 	}
 }
 
-// scanShard runs one scan. A broken stream is resumed after the last page, at
+// scanGroups scans key groups in order, each at the shard that has it at the time;
+// req.Shard is that of the latest item. A broken stream is resumed after the last page, at
 // a later instant, but of the same incarnation: a rollback ends the scan, which would
 // otherwise join what was with what is.
-func (c *Client) scanShard(ctx context.Context, req *keelstatepb.ScanRequest) iter.Seq2[*keelstatepb.ScanItem, error] {
+func (c *Client) scanGroups(ctx context.Context, req *keelstatepb.ScanRequest, rest keygroup.Range) iter.Seq2[*keelstatepb.ScanItem, error] {
 	return func(yield func(*keelstatepb.ScanItem, error) bool) {
 		limit := req.Limit
-		last := false // a page without a cursor came: nothing follows it
+		last := false // a page without a cursor came: nothing follows it in this shard
 		begun := false
 		var others foreign
 		var why *Error
+		var pace pacer
 		for n := 0; ; n++ {
-			node, more, e := c.scanOnce(ctx, req, begun, func(p *keelstatepb.ScanPage) bool {
+			node, more, e := c.scanOnce(ctx, req, rest, begun, func(p *keelstatepb.ScanPage) bool {
 				n, begun, why = 0, true, nil
 				req.Cursor = p.GetCursor()
 				last = len(req.Cursor) == 0
@@ -66,8 +68,18 @@ func (c *Client) scanShard(ctx context.Context, req *keelstatepb.ScanRequest) it
 				}
 				return true
 			})
-			if !more || e == nil || last {
+			if !more {
 				return
+			}
+			if e == nil || last {
+				if rest.Lo = keygroup.Group(req.GetRange().GetHi()); req.FilterKey || rest.Empty() {
+					return
+				}
+				req.Cursor, last, n, others = nil, false, -1, nil
+				continue
+			}
+			if g, ok := cursorGroup(req.Cursor, c.topo.Load().table.M()); ok && !req.FilterKey && rest.Contains(g) {
+				rest.Lo = g
 			}
 			e.Shard, e.Outcome = req.Shard, OutcomeNotApplied
 			again := readAgain(e) || e.Code == codeIdentity && !others.everywhere(c, req.Shard, node, e)
@@ -79,12 +91,7 @@ func (c *Client) scanShard(ctx context.Context, req *keelstatepb.ScanRequest) it
 				yield(nil, e)
 				return
 			}
-			wait := max(c.opts.backoff(n), e.RetryAfter)
-			if c.reroute(req.Shard, node, e) && n == 0 {
-				wait = 0
-			} else {
-				wait = max(wait, c.budget.take())
-			}
+			wait := pace.next(c, n, req.Shard, node, e)
 			if !pause(ctx, wait) {
 				yield(nil, expired(ctx.Err(), why))
 				return
@@ -93,10 +100,24 @@ func (c *Client) scanShard(ctx context.Context, req *keelstatepb.ScanRequest) it
 	}
 }
 
+// cursorGroup returns the key group that the cursor of a state's scan is in. Version 1
+// of a cursor is the version, a tag and an engine key (engine/state/cursor.go).
+func cursorGroup(cursor []byte, m int) (keygroup.Group, bool) {
+	if len(cursor) < 2 || cursor[0] != 1 {
+		return 0, false
+	}
+	g, _, err := keygroup.CutGroup(cursor[2:], m)
+	return g, err == nil
+}
+
 // scanOnce runs one stream; begun says that pages have come before. more is false
 // when the consumer wants no more.
-func (c *Client) scanOnce(ctx context.Context, req *keelstatepb.ScanRequest, begun bool, page func(*keelstatepb.ScanPage) bool) (string, bool, *Error) {
-	r, err := c.routeTo(req.Shard)
+func (c *Client) scanOnce(ctx context.Context, req *keelstatepb.ScanRequest, rest keygroup.Range, begun bool, page func(*keelstatepb.ScanPage) bool) (string, bool, *Error) {
+	r, err := c.routeTo(rest)
+	req.Shard = r.shard
+	if !req.FilterKey {
+		req.Range = &keelstatepb.Range{Lo: uint32(rest.Lo), Hi: uint32(min(rest.Hi, r.rng.Hi))}
+	}
 	if err != nil {
 		return "", true, asError(err)
 	}
@@ -194,26 +215,18 @@ func (h *handle) scan(ctx context.Context, o ScanOptions, keysOnly bool) iter.Se
 			yield(ScanItem{}, harmless(err))
 			return
 		}
-		left := o.Limit
-		for _, e := range c.topo.Load().table.Entries() {
-			req := &keelstatepb.ScanRequest{Shard: uint64(e.Shard), State: h.decl.ID, KeysOnly: keysOnly, Limit: left}
-			if o.Namespace != nil {
-				req.FilterNamespace, req.Namespace = true, o.Namespace.toWire()
+		req := &keelstatepb.ScanRequest{State: h.decl.ID, KeysOnly: keysOnly, Limit: o.Limit}
+		if o.Namespace != nil {
+			req.FilterNamespace, req.Namespace = true, o.Namespace.toWire()
+		}
+		for pb, err := range c.scanGroups(ctx, req, keygroup.FullRange(c.topo.Load().table.M())) {
+			if err != nil {
+				yield(ScanItem{}, err)
+				return
 			}
-			for pb, err := range c.scanShard(ctx, req) {
-				if err != nil {
-					yield(ScanItem{}, err)
-					return
-				}
-				it, err := h.item(pb, e.Shard, keysOnly)
-				if !yield(it, err) || err != nil {
-					return
-				}
-				if o.Limit > 0 {
-					if left--; left == 0 {
-						return
-					}
-				}
+			it, err := h.item(pb, base.GroupID(req.Shard), keysOnly)
+			if !yield(it, err) || err != nil {
+				return
 			}
 		}
 	}

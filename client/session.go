@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/keelstate/keelstate/api/keelstatepb"
+	"github.com/keelstate/keelstate/keygroup"
 )
 
 // session is the client's identity towards the shards: under its numbers every
@@ -24,11 +25,15 @@ type session struct {
 	// nonKeyedTurn holds one token for who owns nonKeyedSequence.
 	nonKeyedTurn     chan struct{}
 	nonKeyedSequence uint64
+	// remap has one slot: a value asks to compare the lanes with the shard map.
+	remap chan struct{}
 
 	mu struct {
 		sync.Mutex
 		lanes map[uint64]*lane // by shard
 		ended *Error           // why, nil while it lives
+		// remapped is closed and replaced after each such comparison.
+		remapped chan struct{}
 	}
 }
 
@@ -85,9 +90,11 @@ func (c *Client) openSession(ctx context.Context, opening chan struct{}) (*sessi
 	s.ctx, s.cancel = context.WithCancel(c.ctx)
 	s.nonKeyedTurn = make(chan struct{}, 1)
 	s.mu.lanes = make(map[uint64]*lane)
+	s.remap, s.mu.remapped = make(chan struct{}, 1), make(chan struct{})
 	c.mu.session = s
 	c.sawRevision(got.GetRevision())
-	c.wg.Add(2)
+	c.wg.Add(3)
+	go s.followMap()
 	go s.keepAlive()
 	go s.watchdog()
 	return s, nil
@@ -136,19 +143,45 @@ func (s *session) allLanes() []*lane {
 	return out
 }
 
-// lane returns the lane of a shard; nil with the reason once the session ended.
-func (s *session) lane(shard uint64) (*lane, *Error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.mu.ended != nil {
-		return nil, s.mu.ended
+// lane returns the lane of a key group; nil with the reason once the session ended.
+// After a change of the shard map it waits until the open writes are rerouted.
+func (s *session) lane(ctx context.Context, g keygroup.Group) (*lane, *Error) {
+	for {
+		s.mu.Lock()
+		if why := s.mu.ended; why != nil {
+			s.mu.Unlock()
+			return nil, why
+		}
+		e, _ := s.client.topo.Load().table.Find(g)
+		l, remapped := s.laneLocked(e), s.mu.remapped
+		s.mu.Unlock()
+		if l != nil {
+			return l, nil
+		}
+		s.mapChanged()
+		select {
+		case <-remapped:
+		case <-s.ctx.Done():
+		case <-ctx.Done():
+			return nil, deadlineError(ctx.Err(), OutcomeNotApplied)
+		}
 	}
-	l := s.mu.lanes[shard]
-	if l == nil {
-		l = newLane(s, shard)
-		s.mu.lanes[shard] = l
+}
+
+// laneLocked finds or makes the lane of a shard. It is nil while a lane of an older
+// shard map is in the way: lanes never overlap.
+func (s *session) laneLocked(e keygroup.Entry) *lane {
+	if l := s.mu.lanes[uint64(e.Shard)]; l != nil && l.rng == e.Range {
+		return l
 	}
-	return l, nil
+	for _, l := range s.mu.lanes {
+		if l.shard == uint64(e.Shard) || l.rng.Lo < e.Range.Hi && e.Range.Lo < l.rng.Hi {
+			return nil
+		}
+	}
+	l := newLane(s, e)
+	s.mu.lanes[l.shard] = l
+	return l
 }
 
 // newLeader tells the lane of a shard, if there is one, that a node leads it.

@@ -104,6 +104,9 @@ func (c *Client) learn(raw *keelstatepb.Topology) error {
 	}
 	if old == nil || t.revision >= old.revision {
 		c.topo.Store(t)
+		if s != nil {
+			s.mapChanged()
+		}
 	}
 	c.sawRevision(t.revision)
 	if old == nil {
@@ -155,6 +158,9 @@ func (c *Client) watch(address string) (got bool, err error) {
 	api := keelstatepb.NewClusterClient(n.conn)
 	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()
+	c.mu.Lock()
+	c.mu.unwatch = cancel
+	c.mu.Unlock()
 	s, err := api.WatchTopology(ctx, &keelstatepb.GetTopologyRequest{})
 	for err == nil {
 		var t *keelstatepb.Topology
@@ -242,14 +248,8 @@ func (c *Client) refresh() {
 			return r
 		}
 		before := revision()
-		for _, address := range c.candidates() {
-			ctx, cancel := context.WithTimeout(c.ctx, time.Second)
-			n, err := c.node(address)
-			var t *keelstatepb.Topology
-			if err == nil {
-				t, err = keelstatepb.NewClusterClient(n.conn).GetTopology(ctx, &keelstatepb.GetTopologyRequest{})
-			}
-			cancel()
+		for _, address := range c.responsiveFirst() {
+			t, err := c.askTopology(address)
 			if err == nil && c.learn(t) == nil && revision() > before {
 				return
 			}
@@ -260,36 +260,34 @@ func (c *Client) refresh() {
 // route says where requests of a shard go now.
 type route struct {
 	topo    *topology
+	shard   uint64
+	rng     keygroup.Range
 	epoch   uint64
 	node    string // id
 	address string
 }
 
-// routeTo picks the believed leader, else the replicas in turn.
-func (c *Client) routeTo(shard uint64) (route, error) {
+// routeTo finds the shard of the first of some key groups, after Ready, and picks its
+// believed leader, else its replicas in turn. Shard and range are set after an error too.
+func (c *Client) routeTo(groups keygroup.Range) (route, error) {
 	t := c.topo.Load()
-	if t == nil {
-		return route{}, newError(ErrUnavailable, OutcomeNotApplied, "no node has told the topology yet")
-	}
-	entry, ok := t.table.Shard(base.GroupID(shard))
-	if !ok {
-		return route{}, newError(ErrNoSuchShard, OutcomeNotApplied, "")
-	}
-	r := route{topo: t, epoch: uint64(entry.Epoch)}
+	entry, _ := t.table.Find(groups.Lo)
+	shard := uint64(entry.Shard)
+	r := route{topo: t, shard: shard, rng: entry.Range, epoch: uint64(entry.Epoch)}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	r.node = c.mu.leaders[shard]
 	if t.addresses[r.node] == "" {
 		replicas := t.replicas[shard]
 		if len(replicas) == 0 {
-			return route{}, newError(ErrUnavailable, OutcomeNotApplied, "the shard has no replica")
+			return r, newError(ErrUnavailable, OutcomeNotApplied, "the shard has no replica")
 		}
 		c.mu.turn[shard]++
 		r.node = replicas[c.mu.turn[shard]%len(replicas)]
 	}
 	r.address = t.addresses[r.node]
 	if r.address == "" {
-		return route{}, newError(ErrUnavailable, OutcomeNotApplied, fmt.Sprintf("node %s has no address", r.node))
+		return r, newError(ErrUnavailable, OutcomeNotApplied, fmt.Sprintf("node %s has no address", r.node))
 	}
 	return r, nil
 }

@@ -34,6 +34,7 @@ type part struct {
 	shard   uint64
 	lo, hi  keygroup.Group // of its keys, hi exclusive
 	content *keelstatepb.WriteRequest
+	source  []Mutation // the batch's, by ordinal
 	bytes   int
 	write   *write
 	lane    *lane
@@ -56,51 +57,59 @@ func (c *Client) begin(ctx context.Context, b *Batch) ([]*part, error) {
 		return nil, err
 	}
 	for _, p := range parts {
-		if b.sessionless {
-			c.beginBare(ctx, p)
-			continue
-		}
-		if e := c.dispatch(ctx, p); e != nil {
+		switch e := c.reserve(ctx, p); {
+		case e != nil:
 			p.write.err = e
 			close(p.write.done)
+		case b.sessionless:
+			c.beginBare(ctx, p)
+		default:
+			c.dispatch(ctx, p)
 		}
 	}
 	return parts, nil
 }
 
 // dispatch hands one part to its lane, under the current session.
-func (c *Client) dispatch(ctx context.Context, p *part) *Error {
-	if err := c.reserve(ctx, p); err != nil {
-		return err
-	}
+func (c *Client) dispatch(ctx context.Context, p *part) {
 	for {
 		s, err := c.currentSession(ctx)
 		if err != nil {
-			c.bytes.Release(int64(p.write.size))
-			return asError(err)
+			c.finish(p.write, asError(err))
+			return
 		}
-		l, e := s.lane(p.shard)
+		l, e := s.lane(ctx, p.lo)
 		if e == nil {
-			p.lane = l
+			if p.hi > l.rng.Hi {
+				c.redirect(ctx, p, c.dispatch)
+				return
+			}
+			p.lane, p.shard = l, l.shard
 			e = l.add(ctx, p.write)
 		}
 		switch {
 		case e == nil:
-			return nil
-		case e.Code == codeSessionEnded && c.ctx.Err() == nil: // it was not taken: the next session takes it
+			return
+		case e == errRemapped, e.Code == codeSessionEnded && c.ctx.Err() == nil: // the next lane or session takes it
 			continue
 		}
-		c.bytes.Release(int64(p.write.size))
 		e2 := *e
 		e2.Outcome = OutcomeNotApplied
-		return &e2
+		c.finish(p.write, &e2)
+		return
 	}
+}
+
+// finish ends a write that is in no lane and frees its bytes.
+func (c *Client) finish(w *write, e *Error) {
+	w.err = e
+	c.bytes.Release(int64(w.size))
+	close(w.done)
 }
 
 // reserve waits until there is room for the bytes of a write.
 func (c *Client) reserve(ctx context.Context, p *part) *Error {
-	p.write = &write{shard: p.shard, content: p.content, size: proto.Size(p.content) + 128, done: make(chan struct{}),
-		groups: keygroup.Range{Lo: p.lo, Hi: p.hi}}
+	p.write = &write{part: p, content: p.content, size: proto.Size(p.content) + 128, done: make(chan struct{})}
 	if err := c.bytes.Acquire(ctx, int64(p.write.size)); err != nil {
 		return deadlineError(err, OutcomeNotApplied)
 	}
@@ -120,7 +129,7 @@ func (c *Client) cut(b *Batch) ([]*part, error) {
 		e, _ := t.table.Find(g)
 		p := byShard[e.Shard]
 		if p == nil {
-			p = &part{shard: uint64(e.Shard), lo: g, hi: g + 1,
+			p = &part{shard: uint64(e.Shard), lo: g, hi: g + 1, source: b.mutations,
 				content: &keelstatepb.WriteRequest{Atomic: b.atomic}}
 			byShard[e.Shard] = p
 			parts = append(parts, p)
@@ -176,36 +185,36 @@ func copyMutation(m *keelstatepb.Mutation, i uint32) *keelstatepb.Mutation {
 // beginBare sends a write without a session: again only while no attempt can
 // have been applied (KC1).
 func (c *Client) beginBare(ctx context.Context, p *part) {
-	if err := c.reserve(ctx, p); err != nil {
-		p.write.err = err
-		close(p.write.done)
-		return
-	}
 	w := p.write
 	p.sending = ctx
 	if !c.start() {
-		w.err = newError(ErrClosed, OutcomeNotApplied, "")
-		c.bytes.Release(int64(w.size))
-		close(w.done)
+		c.finish(w, newError(ErrClosed, OutcomeNotApplied, ""))
 		return
 	}
 	go func() {
 		defer c.wg.Done()
-		defer close(w.done)
-		defer c.bytes.Release(int64(w.size))
 		res, err := c.bare(ctx, p)
-		w.token, w.replayed, w.err = res.GetToken(), false, err
+		if err == errRemapped {
+			c.redirect(ctx, p, c.beginBare)
+			return
+		}
+		w.token = res.GetToken()
+		c.finish(w, err)
 	}()
 }
 
 func (c *Client) bare(ctx context.Context, p *part) (*keelstatepb.WriteResult, *Error) {
 	var others foreign
 	var why *Error
+	var pace pacer
 	for n := 0; ; n++ {
 		res, node, e := c.bareOnce(ctx, p)
 		if e == nil {
 			c.answered(p.shard, node)
 			return res, nil
+		}
+		if e == errRemapped {
+			return nil, e
 		}
 		e.Shard = p.shard
 		if e.Code == codeDeadline {
@@ -219,12 +228,7 @@ func (c *Client) bare(ctx context.Context, p *part) (*keelstatepb.WriteResult, *
 			c.noteIncarnation(e)
 			return nil, e
 		}
-		wait := max(c.opts.backoff(n), e.RetryAfter)
-		if c.reroute(p.shard, node, e) && n == 0 {
-			wait = 0
-		} else {
-			wait = max(wait, c.budget.take())
-		}
+		wait := pace.next(c, n, p.shard, node, e)
 		if !pause(ctx, wait) {
 			return nil, why
 		}
@@ -232,7 +236,10 @@ func (c *Client) bare(ctx context.Context, p *part) (*keelstatepb.WriteResult, *
 }
 
 func (c *Client) bareOnce(ctx context.Context, p *part) (*keelstatepb.WriteResult, string, *Error) {
-	r, err := c.routeTo(p.shard)
+	r, err := c.routeTo(p.groups())
+	if r.shard != p.shard || !r.rng.ContainsRange(p.groups()) {
+		return nil, "", errRemapped
+	}
 	if err != nil {
 		return nil, "", asError(err)
 	}

@@ -1,0 +1,56 @@
+package keel
+
+import (
+	"time"
+
+	"github.com/keelstate/keelstate/internal/base"
+)
+
+// A change of the shard map takes milliseconds. While one may be under way, pauses
+// grow by settleStep instead of doubling, and the first settleRetries retries wait
+// neither for the retry budget nor for the time that the node suggests.
+const (
+	settleStep    = 5 * time.Millisecond
+	settleRetries = 12
+)
+
+// unsettled says that a refusal is one that a change of the shard map causes.
+func unsettled(e *Error) bool {
+	switch e.Code {
+	case base.ErrStaleEpoch.Reason, base.ErrWrongRange.Reason, base.ErrNoSuchShard.Reason, base.ErrNotReady.Reason:
+		return true
+	}
+	return false
+}
+
+// retryAfter is the least pause that a refusal asks for before retry number n.
+func retryAfter(e *Error, n int) time.Duration {
+	if n < settleRetries && unsettled(e) {
+		return 0
+	}
+	return e.RetryAfter
+}
+
+// retryPause is the pause before retry number n (from 0).
+func (o *options) retryPause(n int, settling bool) time.Duration {
+	if settling && n < settleRetries {
+		return min(o.backoff(n), time.Duration(n+1)*settleStep)
+	}
+	return o.backoff(n)
+}
+
+// pacer times the retries of a read, a scan or a write without a session.
+type pacer struct{ settling bool }
+
+// next takes in the refusal of attempt n and returns the pause before the next.
+func (p *pacer) next(c *Client, n int, shard uint64, node string, e *Error) time.Duration {
+	if c.reroute(shard, node, e) && n == 0 {
+		return 0
+	}
+	p.settling = p.settling && n > 0 || unsettled(e)
+	wait := max(c.opts.retryPause(n, p.settling), retryAfter(e, n))
+	if p.settling && n < settleRetries {
+		return wait
+	}
+	return max(wait, c.budget.take())
+}
