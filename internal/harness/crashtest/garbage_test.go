@@ -108,7 +108,7 @@ func throw(addr string, b []byte) {
 	if err != nil {
 		return
 	}
-	defer conn.Close()
+	defer func() { _ = conn.Close() }()
 	_ = conn.SetDeadline(time.Now().Add(20 * time.Millisecond))
 	_, _ = conn.Write(b)
 	_, _ = io.CopyN(io.Discard, conn, 1<<16)
@@ -119,6 +119,6 @@ func throwPacket(addr string, b []byte) {
 	if err != nil {
 		return
 	}
-	defer conn.Close()
+	defer func() { _ = conn.Close() }()
 	_, _ = conn.Write(b[:min(len(b), 60000)])
 }

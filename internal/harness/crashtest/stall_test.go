@@ -58,7 +58,7 @@ func TestCrashStalledLeaderServesNothingStale(t *testing.T) {
 		wg.Add(1)
 		go func() {
 			defer wg.Done()
-			defer conn.Close()
+			defer func() { _ = conn.Close() }()
 			for ctx.Err() == nil {
 				low := acked.Load()
 				got, err := readCounter(ctx, conn, request)

@@ -508,7 +508,7 @@ func found(c *run, armed ...int) {
 		_, err := c.ctl(append(c.initArgs(2), "--timeout", "5s")...)
 		return err
 	})
-	c.nodes.found(2)
+	c.found(2)
 	c.s = declare(c.t, c.client())
 	count(c.t, c.s, 60)
 	if got := total(c.t, c.s); got != 60 {

@@ -47,7 +47,7 @@ func segments(t *testing.T, d engine.Driver, short int) {
 			return
 		}
 		dir := filepath.Join(t.TempDir(), fmt.Sprint(rounds))
-		defer os.RemoveAll(dir)
+		defer func() { _ = os.RemoveAll(dir) }()
 		l := &logCut{T: rt, driver: d, dir: dir}
 		l.check(t)
 	})

@@ -70,7 +70,7 @@ func run(t *testing.T, d engine.Driver, short int) {
 	rapid.Check(t, func(rt *rapid.T) {
 		dirs++
 		dir := filepath.Join(t.TempDir(), fmt.Sprint(dirs))
-		defer os.RemoveAll(dir)
+		defer func() { _ = os.RemoveAll(dir) }()
 		check(rt, d, dir)
 	})
 }

@@ -17,6 +17,7 @@ import (
 // Event is what happens to a replica between two batches of entries.
 type Event uint8
 
+// The kinds of Event.
 const (
 	EventNone Event = iota
 	// EventCrash closes without a flush; the log is replayed.
@@ -358,16 +359,16 @@ func Check(m *Model, s *Step, o *raftfsm.Outcome) error {
 	case s.Write != nil:
 		want := m.Write(s.Write)
 		if o.Err != nil || len(o.Results) != len(want) {
-			return fmt.Errorf("%d results, error %v", len(o.Results), o.Err)
+			return fmt.Errorf("%d results, error %v", len(o.Results), o.Err) //nolint:errorlint // the error may be nil
 		}
 		for i := range want {
 			if got := VerdictOf(&o.Results[i]); !reflect.DeepEqual(got, want[i]) {
-				return fmt.Errorf("request %d gave %+v (%v), the model says %+v", i, got, o.Results[i].Failure(), want[i])
+				return fmt.Errorf("request %d gave %+v (%v), the model says %+v", i, got, o.Results[i].Failure(), want[i]) //nolint:errorlint // the error may be nil
 			}
 		}
 	case s.Predict != nil:
 		if got, want := reasonOf(o.Err), reasonOf(s.Predict(m)); got != want {
-			return fmt.Errorf("refused as %q (%v), the model says %q", got, o.Err, want)
+			return fmt.Errorf("refused as %q (%v), the model says %q", got, o.Err, want) //nolint:errorlint // the error may be nil
 		}
 	}
 	m.expire()
@@ -397,7 +398,7 @@ func CheckReads(m *Model, v *raftfsm.ReadView, limit int) error {
 			}
 		}
 		if reasonOf(err) != reasonOf(wantErr) {
-			return fmt.Errorf("scanning %s %s: %v, the model says %v", d.Kind, d.Function, err, wantErr)
+			return fmt.Errorf("scanning %s %s: %v, the model says %v", d.Kind, d.Function, err, wantErr) //nolint:errorlint // the error may be nil
 		}
 		if err != nil {
 			continue
@@ -425,7 +426,7 @@ func checkPoints(m *Model, v *raftfsm.ReadView, d *state.Declaration, items []st
 	for i, q := range qs {
 		want, err := m.Data.Read(d, q)
 		if reasonOf(errs[i]) != reasonOf(err) {
-			return fmt.Errorf("reading %+v: %v, the model says %v", q, errs[i], err)
+			return fmt.Errorf("reading %+v: %v, the model says %v", q, errs[i], err) //nolint:errorlint // the error may be nil
 		}
 		if a, b := fmt.Sprintf("%+v", got[i]), fmt.Sprintf("%+v", want); a != b {
 			return fmt.Errorf("reading %+v gave %s, the model has %s", q, a, b)

@@ -130,7 +130,7 @@ func (s *Server) health() error {
 	if err != nil {
 		return err
 	}
-	defer r.Body.Close()
+	defer func() { _ = r.Body.Close() }()
 	if r.StatusCode != http.StatusOK {
 		return fmt.Errorf("status %s", r.Status)
 	}

@@ -20,13 +20,13 @@ func TestStartOutlivesATakenPort(t *testing.T) {
 	freed := make(chan struct{})
 	go func() {
 		defer close(freed)
-		defer taken.Close()
+		defer func() { _ = taken.Close() }()
 		for range 20 { // looks for an answer, of which none is the service's
 			conn, err := taken.Accept()
 			if err != nil {
 				return
 			}
-			conn.Close()
+			_ = conn.Close()
 		}
 	}()
 	s.Start()

@@ -26,10 +26,8 @@ type life struct {
 	ended     bool
 	slow      time.Duration // upper bound of a write's or fsync's delay
 	hung      chan struct{} // writes and fsyncs wait for it; nil if not hung
-	failing   int           // so many fsyncs from now fail
 	countdown int           // of writes and fsyncs until the process dies; 0 = not armed
 	struck    chan struct{} // closed when countdown struck
-	failures  int           // fsyncs that failed
 }
 
 func newDisk(seed uint64) *disk {

@@ -265,10 +265,9 @@ type trace struct {
 	clock    func() time.Duration
 	progress atomic.Int64 // newest simulated time, for the watchdog outside
 
-	mu    sync.Mutex
-	out   *bufio.Writer
-	left  int // bytes that may still be written
-	kinds []string
+	mu   sync.Mutex
+	out  *bufio.Writer
+	left int // bytes that may still be written
 }
 
 // maxTrace bounds a trace in bytes.

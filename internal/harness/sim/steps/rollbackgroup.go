@@ -355,7 +355,7 @@ func (g *group) change() {
 	}
 	s := g.seats[i]
 	switch {
-	case i == g.leader || s.node.up == false:
+	case i == g.leader || !s.node.up:
 	case s.damaged || s.replica == "":
 		s.close()
 		s.damaged, s.replica, s.applied = false, base.MakeReplicaID(s.node.id, rec.MaxGeneration+1), 0
