@@ -64,6 +64,8 @@ type fake struct {
 	// error ends the stream.
 	read func(q *keelstatepb.ReadRequest) ([]*keelstatepb.Answer, error)
 	scan func(node int, q *keelstatepb.ScanRequest, s grpc.ServerStreamingServer[keelstatepb.ScanPage]) error
+	// edit changes the topology before a node tells it.
+	edit func(*keelstatepb.Topology)
 }
 
 type fakeSession struct {
@@ -146,6 +148,9 @@ func (f *fake) topologyLocked() *keelstatepb.Topology {
 	}
 	if !f.founding {
 		t.Shards = []*keelstatepb.Shard{s}
+	}
+	if f.edit != nil {
+		f.edit(t)
 	}
 	return t
 }
