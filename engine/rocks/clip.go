@@ -19,14 +19,7 @@ func (s *Store) clipFamily(id engine.FamilyID, lo, hi []byte) error {
 		return err
 	}
 	defer f.gate.leave()
-	// Copies, because cgo refuses a struct that points into an object with pointers.
-	keep := C.ks_range{
-		lo: chars([]byte(string(lo))), lo_len: C.size_t(len(lo)),
-		hi: chars([]byte(string(hi))), hi_len: C.size_t(len(hi)),
-	}
-	if hi != nil {
-		keep.has_hi = 1
-	}
+	keep := nativeRange(lo, hi)
 	if err := take(C.ks_clip_drop_files(s.c, f.ref, keep)); err != nil {
 		return err
 	}
@@ -61,4 +54,16 @@ func (s *Store) deleteOutside(f *family, keep C.ks_range, sides C.int) error {
 		return err
 	}
 	return s.flush()
+}
+
+func nativeRange(lo, hi []byte) C.ks_range {
+	// Copies, because cgo refuses a struct that points into an object with pointers.
+	keep := C.ks_range{
+		lo: chars([]byte(string(lo))), lo_len: C.size_t(len(lo)),
+		hi: chars([]byte(string(hi))), hi_len: C.size_t(len(hi)),
+	}
+	if hi != nil {
+		keep.has_hi = 1
+	}
+	return keep
 }

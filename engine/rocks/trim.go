@@ -1,0 +1,37 @@
+package rocks
+
+// #include "native.h"
+import "C"
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/keelstate/keelstate/engine"
+)
+
+var _ engine.Trimmer = (*Store)(nil)
+
+// Trim implements engine.Trimmer. It compacts level 0 and the files that reach outside
+// the range.
+func (s *Store) Trim(ctx context.Context, lo, hi []byte) error {
+	if err := s.enter("trimming"); err != nil {
+		return err
+	}
+	defer s.gate.leave()
+	defer s.cancelWith(ctx)()
+	if err := s.orReopen(s.flush()); err != nil {
+		return err
+	}
+	live, release := s.holdFamilies()
+	defer release()
+	for _, f := range live {
+		if f.id == engine.MetaFamily {
+			continue
+		}
+		if err := s.orReopen(take(C.ks_clip_settle(s.c, f.ref, nativeRange(lo, hi)))); err != nil {
+			return fmt.Errorf("trimming family %d of store %s: %w", f.id, s.dir, err)
+		}
+	}
+	return nil
+}
