@@ -34,7 +34,7 @@ func (m *Machine) applyEntry(e *Entry, out *Outcome) error {
 			if out.Err = m.core.mayRollBack(&c.Rollback); out.Err == nil {
 				return m.rollBack(e, c.Rollback, out)
 			}
-		} else if err := m.applyCommand(e.Index, c, out); err != nil {
+		} else if err := m.applyCommand(e, c, out); err != nil {
 			return fmt.Errorf("entry %d: %w", e.Index, err)
 		}
 		after = m.atExactly(&m.command)
@@ -56,6 +56,8 @@ func (m *Machine) applyEntry(e *Entry, out *Outcome) error {
 // the command's own and no more; nil if nothing. The batch ends there.
 func (m *Machine) atExactly(c *Command) func() error {
 	switch c.Kind {
+	case CommandSplit: // later entries must see its range deletions
+		return func() error { return nil }
 	case CommandHashMark:
 		mark := c.MarkID
 		return func() error { return m.takeMark(mark) }
@@ -69,7 +71,7 @@ func (m *Machine) atExactly(c *Command) func() error {
 	return nil
 }
 
-func (m *Machine) applyCommand(index uint64, c *Command, out *Outcome) error {
+func (m *Machine) applyCommand(e *Entry, c *Command, out *Outcome) error {
 	if c.Kind == CommandInit {
 		return m.applyInit(&c.Init, out)
 	}
@@ -84,7 +86,18 @@ func (m *Machine) applyCommand(index uint64, c *Command, out *Outcome) error {
 		}
 		return nil
 	}
+	if m.core.reshape.frozen != 0 && m.answerFrozen(c, out) {
+		return nil
+	}
 	switch c.Kind {
+	case CommandSplit:
+		return m.applySplit(e.Index, c.Split, out)
+	case CommandFreeze:
+		out.Err = m.core.freeze(c.Attempt)
+	case CommandThaw:
+		m.core.thaw(c.Attempt)
+	case CommandAbsorb:
+		return m.applyAbsorb(e, c.Absorb, out)
 	case CommandWrite:
 		return m.applyWrite(c, out)
 	case CommandTermStart, CommandTick:
@@ -98,7 +111,7 @@ func (m *Machine) applyCommand(index uint64, c *Command, out *Outcome) error {
 		}
 		return m.applyDeclare(c.Declarations, out)
 	case CommandDrop:
-		m.applyDrop(index, c.Drops)
+		m.applyDrop(e.Index, c.Drops)
 	case CommandForget:
 		m.core.forgotten = max(m.core.forgotten, c.SystemRevision)
 		for _, id := range c.Sessions {

@@ -24,6 +24,8 @@ func (c *core) route(r *Request) *base.Error {
 		return c.fenced()
 	case r.Incarnation != c.incarnation:
 		return c.otherIncarnation(r.Incarnation)
+	case c.reshape.frozen != 0:
+		return c.merging()
 	case r.Epoch != c.epoch:
 		return refuse(base.ErrStaleEpoch, -1, fmt.Sprintf("the shard's epoch is %d", c.epoch))
 	}

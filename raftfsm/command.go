@@ -44,10 +44,19 @@ const (
 	CommandDeclareTTL CommandKind = 13
 	// CommandExpiry refreshes or cleans up values of a state with a TTL.
 	CommandExpiry CommandKind = 14
+	// CommandSplit gives the upper part of the range to a new shard.
+	CommandSplit CommandKind = 15
+	// CommandFreeze stops the reads and writes of the right shard of a merge.
+	CommandFreeze CommandKind = 16
+	// CommandThaw undoes CommandFreeze.
+	CommandThaw CommandKind = 17
+	// CommandAbsorb adds the frozen right shard to the left one.
+	CommandAbsorb CommandKind = 18
 )
 
 func (k CommandKind) String() string {
-	names := [...]string{"", "init", "write", "term-start", "tick", "declare", "drop", "forget", "hash-mark", "barrier", "fence", "rollback", "reopen", "declare-ttl", "expiry"}
+	names := [...]string{"", "init", "write", "term-start", "tick", "declare", "drop", "forget", "hash-mark", "barrier", "fence", "rollback", "reopen", "declare-ttl", "expiry",
+		"split", "freeze", "thaw", "absorb"}
 	if k == 0 || int(k) >= len(names) {
 		return "unknown"
 	}
@@ -118,6 +127,10 @@ type Command struct {
 	Rollback Rollback
 	Reopen   Reopen
 	Expiry   Expiry
+	Split    Split
+	Absorb   Absorb
+	// Attempt numbers an attempt to merge (Freeze, Thaw).
+	Attempt uint64
 
 	// Backing memory of the slices inside Requests, kept over calls of Decode.
 	mutations     []Mutation

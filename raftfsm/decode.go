@@ -68,6 +68,12 @@ func (c *Command) body(r *reader) {
 		c.readDeclareTTL(r)
 	case CommandExpiry:
 		c.readExpiry(r)
+	case CommandSplit:
+		c.Split = readSplit(r)
+	case CommandFreeze, CommandThaw:
+		c.Attempt = readNumber(r, "attempt")
+	case CommandAbsorb:
+		c.Absorb = readAbsorb(r)
 	case CommandDrop:
 		for n := r.count("drops", MaxCommandItems); n > 0 && r.err == nil; n-- {
 			c.Drops = append(c.Drops, engine.FamilyID(r.u32("state id")))

@@ -37,4 +37,8 @@
 //	RF12 Replay ends with the shard that the log had there, or with an error.
 //	RF13 The store discards only values that are hidden at the last flushed entry
 //	     and in every open view, so no result depends on compaction.
+//	RF14 The halves of a split together hold what the parent held at its entry,
+//	     sessions included, and neither serves a key of the other.
+//	RF15 A frozen shard serves nothing and does not change. What a merge leaves is a
+//	     function of the left shard at the Absorb entry and the frozen right one.
 package raftfsm

@@ -4,6 +4,7 @@ import (
 	"maps"
 
 	"github.com/keelstate/keelstate/engine"
+	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/ttl"
 )
 
@@ -15,6 +16,8 @@ func (m *Machine) applyExpiry(c *Command, out *Outcome) error {
 	switch {
 	case m.core.rollback.fence != 0:
 		out.Err = m.core.fenced()
+	case m.anyOutside(e.Keys): // the read that asked for a refresh is repeated at the new owner
+		out.Err = &base.Error{Cause: base.ErrStaleEpoch, Ordinal: -1, Epoch: m.core.epoch, Hint: "the shard was split; refresh the topology and retry"}
 	case d == nil || !d.TTL.Used(): // dropped or rolled back since it was proposed
 	case e.Action == ExpirySettle:
 		m.setProgress(d, d.Expiry.Settled(&d.TTL, clock))

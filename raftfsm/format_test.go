@@ -80,6 +80,10 @@ func samples(t failer) []sample {
 		{"reopen", raftfsm.AppendReopen(nil, raftfsm.Reopen{Operation: 300, Revision: 1 << 33})},
 		{"write-timed", encodeWrite(t, 1, 2, request(timed, state.Mutation{State: listID, Op: state.OpWatermark, Timestamp: 300}))},
 		{"declare-ttl", raftfsm.AppendDeclare(nil, expiring)},
+		{"split", raftfsm.AppendSplit(nil, raftfsm.Split{Epoch: 300, At: 200, Child: 9})},
+		{"freeze", raftfsm.AppendFreeze(nil, 1<<33)},
+		{"thaw", raftfsm.AppendThaw(nil, 1<<33)},
+		{"absorb", raftfsm.AppendAbsorb(nil, raftfsm.Absorb{Attempt: 1 << 33, Right: 9, Range: keygroup.Range{Lo: 200, Hi: 256}, Epoch: 301})},
 		{"expiry", raftfsm.AppendExpiry(nil, 1<<41, raftfsm.Expiry{Action: raftfsm.ExpiryRefresh, State: 300, Timestamp: 7, Keys: [][]byte{{1, 2}, {3}}})},
 	}
 }
@@ -103,6 +107,14 @@ func encodeCommand(c *raftfsm.Command) ([]byte, error) {
 		return raftfsm.AppendTermStart(nil, c.StampMs), nil
 	case raftfsm.CommandTick:
 		return raftfsm.AppendTick(nil, c.StampMs), nil
+	case raftfsm.CommandSplit:
+		return raftfsm.AppendSplit(nil, c.Split), nil
+	case raftfsm.CommandFreeze:
+		return raftfsm.AppendFreeze(nil, c.Attempt), nil
+	case raftfsm.CommandThaw:
+		return raftfsm.AppendThaw(nil, c.Attempt), nil
+	case raftfsm.CommandAbsorb:
+		return raftfsm.AppendAbsorb(nil, c.Absorb), nil
 	case raftfsm.CommandExpiry:
 		return raftfsm.AppendExpiry(nil, c.StampMs, c.Expiry), nil
 	case raftfsm.CommandDeclare, raftfsm.CommandDeclareTTL:
@@ -168,6 +180,8 @@ func describe(c *raftfsm.Command) string {
 		fmt.Fprintf(&b, "rollback %+v\n", c.Rollback)
 	case raftfsm.CommandReopen:
 		fmt.Fprintf(&b, "reopen %+v\n", c.Reopen)
+	case raftfsm.CommandSplit, raftfsm.CommandFreeze, raftfsm.CommandThaw, raftfsm.CommandAbsorb:
+		fmt.Fprintf(&b, "split %+v attempt %d absorb %+v\n", c.Split, c.Attempt, c.Absorb)
 	case raftfsm.CommandExpiry:
 		fmt.Fprintf(&b, "expiry %+v\n", c.Expiry)
 	}

@@ -31,6 +31,12 @@ type Options struct {
 	// that one. It is called again for the same rollback after a crash before that.
 	// An error, base.ErrDamaged if nothing was prepared, stops the machine.
 	OnRollback func(r Rollback, seal func(engine.Store) error) (store engine.Store, released func(old engine.Store), err error)
+	// OnSplit is called on the apply goroutine while the store holds exactly the entries
+	// before a split. It makes a durable copy for BecomeChild, and may be called again
+	// after a restart. An error stops the machine.
+	OnSplit func(Split) error
+	// OnAbsorb provides the merged store. An error stops the machine.
+	OnAbsorb AbsorbFunc
 	// OnFatal is called once, on the apply goroutine, when the machine stops for
 	// good: an engine write or read failed, or a command cannot be read.
 	OnFatal func(error)
@@ -95,6 +101,7 @@ type Machine struct {
 	stats   totals
 	waits   waitList
 	reclaim reclaimer
+	tail    atomic.Pointer[Tail]
 
 	mu struct {
 		sync.Mutex
@@ -133,6 +140,7 @@ func (m *Machine) adopt(store engine.Store, released func(engine.Store)) error {
 	if err != nil {
 		return err
 	}
+	m.tail.Swap(nil).fail("the store was replaced")
 	m.writing.Add(1)
 	m.core, m.layout, m.decls = l.core, layout, decls
 	m.dropped, m.sessions, m.hashes = l.dropped, l.sessions, l.hashes
@@ -269,6 +277,9 @@ func (m *Machine) commit() error {
 	}
 	failpoint.Hit("raftfsm.apply.after-store")
 	m.stats.add(&m.counts, b)
+	if t := m.tail.Load(); t != nil {
+		t.add(m.core.appliedIndex, m.decls, b)
+	}
 	m.publish(ref)
 	m.writing.Add(1)
 	m.tx.Reset(ref.store)

@@ -55,6 +55,7 @@ type core struct {
 	barrier     uint64
 	generation  uint64 // counts changes of the declarations
 	rollback    rollback
+	reshape     reshape
 }
 
 func declarationKey(id engine.FamilyID) []byte {
@@ -108,6 +109,9 @@ func (c *core) appendTo(dst []byte) []byte {
 	if c.rollback != (rollback{}) {
 		dst[start+1] = coreVersion2
 	}
+	if c.reshape != (reshape{}) {
+		dst[start+1] = coreVersion3
+	}
 	dst = append(dst, flags, 0)
 	for _, v := range [...]uint32{uint32(c.rng.Lo), uint32(c.rng.Hi), uint32(c.m)} {
 		dst = binary.LittleEndian.AppendUint32(dst, v)
@@ -118,8 +122,13 @@ func (c *core) appendTo(dst []byte) []byte {
 	} {
 		dst = binary.LittleEndian.AppendUint64(dst, v)
 	}
-	if b := &c.rollback; *b != (rollback{}) {
+	if b := &c.rollback; dst[start+1] >= coreVersion2 {
 		for _, v := range [...]uint64{b.fence, b.target, b.op, b.to, b.index} {
+			dst = binary.LittleEndian.AppendUint64(dst, v)
+		}
+	}
+	if s := &c.reshape; dst[start+1] == coreVersion3 {
+		for _, v := range [...]uint64{s.index, s.frozen, s.thawed} {
 			dst = binary.LittleEndian.AppendUint64(dst, v)
 		}
 	}
@@ -127,14 +136,11 @@ func (c *core) appendTo(dst []byte) []byte {
 }
 
 func parseCore(v []byte) (core, error) {
-	r, err := openVersion(v, coreVersion2)
+	r, err := openVersion(v, coreVersion3)
 	if err != nil {
 		return core{}, err
 	}
-	size := coreLen
-	if v[1] == coreVersion2 {
-		size = coreLen2
-	}
+	size := [...]int{metaVersion: coreLen, coreVersion2: coreLen2, coreVersion3: coreLen3}[v[1]]
 	if len(v) != size || v[2] > 1 || v[3] != 0 {
 		return core{}, fmt.Errorf("reading core record: %w", base.ErrCorrupt)
 	}
@@ -151,10 +157,15 @@ func parseCore(v []byte) (core, error) {
 	if r.u64("reserved") != 0 || c.initialised && !validRange(c.rng, c.m) {
 		return core{}, fmt.Errorf("reading core record: %w", base.ErrCorrupt)
 	}
-	if v[1] == coreVersion2 {
+	if v[1] >= coreVersion2 {
 		b := &c.rollback
 		b.fence, b.target, b.op, b.to, b.index = r.u64("fence"), r.u64("target"), r.u64("operation"), r.u64("checkpoint"), r.u64("index")
-		if (b.fence == 0) != (b.target == 0) || (b.op == 0) != (b.to == 0) || (b.op == 0) != (b.index == 0) || *b == (rollback{}) {
+		if (b.fence == 0) != (b.target == 0) || (b.op == 0) != (b.to == 0) || (b.op == 0) != (b.index == 0) || v[1] == coreVersion2 && *b == (rollback{}) {
+			return core{}, fmt.Errorf("reading core record: %w", base.ErrCorrupt)
+		}
+	}
+	if v[1] == coreVersion3 {
+		if c.reshape = (reshape{index: r.u64("range index"), frozen: r.u64("frozen"), thawed: r.u64("thawed")}); c.reshape == (reshape{}) {
 			return core{}, fmt.Errorf("reading core record: %w", base.ErrCorrupt)
 		}
 	}

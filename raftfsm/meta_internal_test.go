@@ -31,6 +31,8 @@ func metaSamples() []metaSample {
 		initialised: true, appliedIndex: 1001, appliedTerm: 12, group: 7, birth: 0xabcdef, rng: keygroup.Range{Lo: 16, Hi: 48}, m: 128,
 		epoch: 3, incarnation: 2, clockMs: 1 << 41, sequence: 99, forgotten: 17, barrier: 5, generation: 4,
 	}
+	reshaped := c
+	reshaped.reshape = reshape{index: 600, frozen: 90, thawed: 80}
 	rolled := c
 	rolled.rollback = rollback{fence: 9, target: 4, op: 8, to: 3, index: 700}
 	d := &state.Declaration{
@@ -71,6 +73,8 @@ func metaSamples() []metaSample {
 			func(p any) []byte { c := p.(core); return c.appendTo(nil) }},
 		{"declaration-ttl", declarationKey(300), encodeDeclaration(&expiring), func(v []byte) (any, error) { return parseDeclaration(v) },
 			func(p any) []byte { return encodeDeclaration(p.(*state.Declaration)) }},
+		{"core-reshaped", coreKey, reshaped.appendTo(nil), func(v []byte) (any, error) { return parseCore(v) },
+			func(p any) []byte { c := p.(core); return c.appendTo(nil) }},
 	}
 }
 
@@ -122,7 +126,7 @@ func TestDamagedMetadataIsCorrupt(t *testing.T) {
 			}
 		}
 		future := bytes.Clone(s.value[:len(s.value)-4])
-		future[1] = coreVersion2 + 1
+		future[1] = coreVersion3 + 1
 		if _, err := s.parse(sealMeta(future, 0)); !errors.Is(err, base.ErrFormatVersion) {
 			t.Errorf("%s of a later version: %v", s.name, err)
 		}

@@ -32,6 +32,11 @@ type Header struct {
 	// RollbackIndex the index of its entry: what is before it in the log leads to a
 	// state that is gone. 0 if there was none.
 	RolledBack, RollbackIndex uint64
+	// RangeIndex is the index of the split or merge that gave the shard its range; 0 if
+	// there was none.
+	RangeIndex uint64
+	// Frozen is the merge attempt that has stopped the shard, 0 if none.
+	Frozen uint64
 	// Sessions is the number of sessions that the shard remembers; it is not of
 	// the same instant in a ReadView that was taken during a write.
 	Sessions int
@@ -212,6 +217,8 @@ func (m *Machine) ReadView(epoch base.Epoch, incarnation base.Incarnation) (*Rea
 		err = v.core.fenced() // all shards open together
 	case v.Incarnation != incarnation:
 		err = v.core.otherIncarnation(incarnation)
+	case v.Frozen != 0:
+		err = v.core.merging()
 	case epoch != 0 && v.Epoch != epoch:
 		err = &base.Error{Cause: base.ErrStaleEpoch, Epoch: v.Epoch, Ordinal: -1}
 	}

@@ -71,5 +71,6 @@ func (h *Header) setCore(c core) {
 	h.Epoch, h.Incarnation = c.epoch, c.incarnation
 	h.AppliedIndex, h.AppliedTerm = c.appliedIndex, c.appliedTerm
 	h.ClockMs, h.Sequence, h.Barrier, h.Forgotten = c.clockMs, c.sequence, c.barrier, c.forgotten
+	h.RangeIndex, h.Frozen = c.reshape.index, c.reshape.frozen
 	h.Fence, h.RolledBack, h.RollbackIndex = c.rollback.fence, c.rollback.op, c.rollback.index
 }
