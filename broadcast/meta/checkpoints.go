@@ -60,6 +60,9 @@ func StartCheckpointTxn(v *View, nowMs uint64, spec CheckpointSpec) (broadcast.T
 	if err := refuseDuringRollback(v); err != nil {
 		return broadcast.Txn{}, nil, err
 	}
+	if r := v.ChangingRanges(); r != nil {
+		return broadcast.Txn{}, nil, conflict("operation", fmt.Sprintf("operation %d (%s) is changing the shard map; retry when it is done", r.ID, r.Kind))
+	}
 	shards := slices.Clone(v.Shards())
 	if len(shards) == 0 || len(shards) > MaxCheckpointShards {
 		return broadcast.Txn{}, nil, conflict("shards", fmt.Sprintf("a checkpoint has 1 to %d shards, there are %d", MaxCheckpointShards, len(shards)))

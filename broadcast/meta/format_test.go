@@ -30,6 +30,8 @@ func goldenRecords() map[string]struct {
 		"shard":   {kindShard, &Shard{ID: 3, Lo: 0, Hi: 64, Epoch: 1, Birth: 1<<64 - 1, Replicas: replicas(2, "n1"), PreferredLeader: "n1", MaxGeneration: 2}},
 		"shard-seed": {kindShard, &Shard{ID: 3, Lo: 0, Hi: 64, Epoch: 1, Birth: 1<<64 - 1, Replicas: replicas(2, "n1"), PreferredLeader: "n1", MaxGeneration: 2,
 			Seed: &ShardSeed{Index: 1 << 40, Term: 9, Nodes: []int{0}}}},
+		"shard-origin": {kindShard, &Shard{ID: 5, Lo: 32, Hi: 64, Epoch: 3, Birth: 7, Replicas: replicas(1, "n1"), PreferredLeader: "n1", MaxGeneration: 1,
+			Origin: &ShardOrigin{Parent: 3, Epoch: 2, Index: 1 << 40, Voters: []base.NodeID{"n1"}}}},
 		"keyspace":    {kindKeyspace, &Keyspace{Name: "origin", KeyType: "tuple(string,int32)"}},
 		"state":       {kindState, &decl},
 		"dropped":     {kindDropped, &dropped},

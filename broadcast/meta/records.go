@@ -92,6 +92,8 @@ type Shard struct {
 	MaxGeneration uint64 `json:"max_generation"`
 	// Seed is set if the shard was made of a checkpoint.
 	Seed *ShardSeed `json:"seed,omitempty"`
+	// Origin is set if the shard was split off another. It needs VersionRescale.
+	Origin *ShardOrigin `json:"origin,omitempty"`
 
 	Revision base.Revision `json:"-"`
 }

@@ -188,6 +188,9 @@ func CheckRollback(v *View, number uint64) error {
 	if v.FoundingUnderWay() {
 		return conflict("operation", "the cluster is being founded")
 	}
+	if err := refuseDuringRescale(v); err != nil {
+		return err
+	}
 	return sameMap(v, k)
 }
 

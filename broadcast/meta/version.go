@@ -18,6 +18,8 @@ const (
 	// VersionStateModel adds broadcast and operator state, TTL, client functions and
 	// value schemas.
 	VersionStateModel = 2
+	// VersionRescale adds the operations that change the nodes and the shard map.
+	VersionRescale = 3
 )
 
 // Version is the cluster version, or 0 before the cluster is initialized.
