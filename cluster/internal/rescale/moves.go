@@ -1,0 +1,145 @@
+package rescale
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/internal/base"
+)
+
+// A move edits the shard's record four times, and the shard's leader follows each edit:
+// add the target as a learner, promote it, demote the source, drop it.
+
+func (p *planner) move() error {
+	rec, err := p.idleShard(p.want.Shard)
+	if err != nil {
+		return err
+	}
+	from, to := p.want.From, p.want.Node
+	if err := p.usable(to); err != nil {
+		return err
+	}
+	if from == "" {
+		from = p.layout.bestSource(rec.ID, to)
+	}
+	switch {
+	case rec.On(to) != nil:
+		return refuse(base.ErrConflict, "to", "node %s already has a replica of %s; choose a node other than %v", to, rec.ID, nodesOf(rec))
+	case rec.On(from) == nil:
+		return refuse(base.ErrInvalid, "from", "node %q has no replica of %s; choose one of %v", from, rec.ID, nodesOf(rec))
+	case p.layout.crowding(rec.ID, from, to) > 0:
+		return refuse(base.ErrPrecondition, "to", "zone %q of node %s already has a replica of %s; move that one, or choose another zone", p.v.Node(to).Zone, to, rec.ID)
+	}
+	p.Spec.Left, p.Spec.Moves = rec.ID, []meta.Move{p.layout.move(rec.ID, from, to)}
+	p.Summary = fmt.Sprintf("move the replica of %s from %s to %s", rec.ID, from, to)
+	return nil
+}
+
+func (s *step) stepMoves(replies []Reply) {
+	switch {
+	case s.spec.Moving:
+		s.continueMove(replies[0])
+	case s.spec.Aborted != "":
+		s.fail(s.spec.Aborted)
+	case s.spec.Next < len(s.spec.Moves):
+		s.beginMove(s.spec.Moves[s.spec.Next])
+	case drains(s.op.Kind):
+		s.finishDrain(replies)
+	case s.op.Kind == meta.OperationMerge:
+		s.phase = meta.PhasePrepare
+	default:
+		s.phase = meta.PhaseDone
+	}
+}
+
+func (s *step) beginMove(m meta.Move) {
+	if other := holder(s.v, m.Shard, s.op.ID); other != nil {
+		s.waiting = fmt.Sprintf("shard %s is busy with operation %d", m.Shard, other.ID)
+		return
+	}
+	rec := s.v.Shard(m.Shard)
+	possible := rec != nil && s.v.Node(m.To).State == meta.NodeMember && (rec.On(m.To) != nil) == m.LeaderOnly && (m.LeaderOnly || rec.On(m.From) != nil)
+	switch {
+	case !possible && s.spec.Left != 0:
+		s.fail(fmt.Sprintf("node %s is %s and takes no replica of %s; run the command again", m.To, s.v.Node(m.To).State, m.Shard))
+	case !possible: // another operation came first
+		s.spec.Moves = slices.Delete(slices.Clone(s.spec.Moves), s.spec.Next, s.spec.Next+1)
+	case m.LeaderOnly:
+		s.spec.Moving = true
+		s.also(meta.UpdateReplicasTxn(s.v, rec.ID, rec.Replicas, m.To))
+	default:
+		s.spec.Moving = true
+		generation := rec.MaxGeneration + 1
+		learner := meta.Replica{Node: m.To, Generation: generation, ReplicaID: base.MakeReplicaID(m.To, generation), Role: meta.RoleLearner}
+		s.also(meta.UpdateReplicasTxn(s.v, rec.ID, append(slices.Clone(rec.Replicas), learner), rec.PreferredLeader))
+	}
+}
+
+func (s *step) continueMove(reply Reply) {
+	m := s.spec.Moves[s.spec.Next]
+	if m.LeaderOnly { // if this transfer failed, the shard's leader repeats it by itself
+		s.endMove()
+		return
+	}
+	if s.spec.Reversed {
+		m.From, m.To = m.To, m.From
+	}
+	if !s.succeeded([]Reply{reply}) {
+		return
+	}
+	rec := *s.v.Shard(m.Shard)
+	rec.Replicas = slices.Clone(rec.Replicas)
+	from, to := rec.On(m.From), rec.On(m.To)
+	switch {
+	case reply.Record != rec.Revision:
+		s.waiting = fmt.Sprintf("the replicas of %s have changed", rec.ID)
+	case to.Role == meta.RoleLearner && slices.Contains(reply.Current, to.ReplicaID):
+		to.Role = meta.RoleVoter
+	case from.Role == meta.RoleVoter && !slices.Contains(reply.Voters, to.ReplicaID):
+		s.waiting = fmt.Sprintf("the replica of %s on node %s is catching up", rec.ID, m.To)
+	case from.Role == meta.RoleVoter:
+		from.Role = meta.RoleLearner
+		if rec.PreferredLeader == m.From {
+			rec.PreferredLeader = m.To
+		}
+	case slices.Contains(reply.Voters, from.ReplicaID):
+		s.waiting = fmt.Sprintf("the replica of %s on node %s keeps its vote until the others are a quorum", rec.ID, m.From)
+	case s.uploads(rec.ID, m.From) && slices.Contains(reply.Current, from.ReplicaID):
+		s.waiting = fmt.Sprintf("node %s is uploading %s for a checkpoint", m.From, rec.ID)
+	default:
+		rec.Replicas = slices.DeleteFunc(rec.Replicas, func(r meta.Replica) bool { return r.Node == m.From })
+		s.endMove()
+	}
+	s.also(meta.UpdateReplicasTxn(s.v, rec.ID, rec.Replicas, rec.PreferredLeader))
+}
+
+// uploads reports whether the running checkpoint still needs a node's replica.
+func (s *step) uploads(shard base.GroupID, node base.NodeID) bool {
+	c := s.v.RunningCheckpoint()
+	if c == nil {
+		return false
+	}
+	part := s.v.CheckpointShard(c.Number, shard)
+	return part != nil && part.Uploader == node && part.State != meta.CheckpointShardUploaded
+}
+
+func (s *step) endMove() {
+	if !s.spec.Reversed {
+		s.spec.Next++
+	}
+	s.spec.Moving, s.spec.Reversed = false, false
+}
+
+// abortMoves reverses the move that has begun, unless its source is being demoted.
+func (s *step) abortMoves() (possible bool) {
+	if !s.spec.Moving || s.spec.Moves[s.spec.Next].LeaderOnly {
+		s.fail(s.spec.Aborted)
+		return true
+	}
+	m := s.spec.Moves[s.spec.Next]
+	rec := s.v.Shard(m.Shard)
+	s.spec.Reversed = rec.On(m.From).Role == meta.RoleVoter
+	s.also(rec.Unchanged(), nil)
+	return s.spec.Reversed || s.op.Kind != meta.OperationMove
+}
