@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/keelstate/keelstate/broadcast"
@@ -139,6 +140,7 @@ func (n *Node) topology() (*Topology, error) {
 	for _, rec := range v.Shards() {
 		t.Shards = append(t.Shards, n.shardInfo(rec))
 	}
+	slices.SortFunc(t.Shards, func(a, b ShardInfo) int { return int(a.Range.Lo) - int(b.Range.Lo) })
 	return t, nil
 }
 

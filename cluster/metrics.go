@@ -165,3 +165,14 @@ func (g *groupMetrics) Ahead(what string) {
 func (g *groupMetrics) snapshot(what string) { g.m.snapshots.WithLabelValues(g.label, what).Inc() }
 
 func (g *groupMetrics) Barrier(pause time.Duration) { g.barrierSeconds.Observe(pause.Seconds()) }
+
+// forgetGroup removes the series of a shard that has left the node.
+func (m *metrics) forgetGroup(g base.GroupID) {
+	for _, vec := range []interface{ DeletePartialMatch(prometheus.Labels) int }{
+		m.entryRequests, m.entryBytes, m.commitSeconds, m.writes, m.refusals, m.reads, m.readRounds, m.readSeconds, m.snapshots,
+		m.damaged, m.reopened, m.rebuilt, m.barrierSeconds, m.uploads, m.materialisations, m.changelogBytes, m.changelogSegments,
+		m.changelogAhead, m.fetched, m.scrubBytes, m.scrubFindings,
+	} {
+		vec.DeletePartialMatch(prometheus.Labels{"group": g.String()})
+	}
+}

@@ -48,6 +48,8 @@ type Node struct {
 
 	// opening holds a token per replica that is being opened or ended.
 	opening chan struct{}
+	// handovers holds the token of withHandovers.
+	handovers chan struct{}
 
 	disk      diskWatch
 	backup    *backup.Manager
@@ -86,6 +88,7 @@ func New(o Options) (*Node, error) {
 	n := &Node{opts: o, logger: o.Logger.With("node", string(o.NodeID)), started: time.Now(), rename: o.Log.FS.Rename}
 	n.disk.node = n
 	n.ctx, n.cancel = context.WithCancel(context.Background())
+	n.handovers = make(chan struct{}, 1)
 	n.opening = make(chan struct{}, maxOpening())
 	n.mu.replicas = map[base.GroupID]*replica{}
 	n.mu.reconciling = map[base.GroupID]bool{}
@@ -174,6 +177,8 @@ func (n *Node) Start() error {
 	n.spawn(n.disk.run)
 	n.spawn(func() { n.remover.run(n.ctx) })
 	n.spawn(n.scrubLoop)
+	n.spawn(n.rescaleLoop)
+	n.spawn(n.policyLoop)
 	n.spawn(n.backup.CheckpointLoop)
 	return nil
 }

@@ -30,6 +30,7 @@ const (
 	methodLockVersion   = uint8(16)
 	methodNonKeyed      = system.MethodNonKeyed
 	methodExpiry        = uint8(18)
+	methodRescale       = uint8(19)
 )
 
 // answerPoll answers the term polls of other nodes from memory.
@@ -87,6 +88,7 @@ func (n *Node) openTransport() error {
 	t.Handle(methodAdmission, n.serveAdmission)
 	t.Handle(methodIntroduce, n.witness.serve)
 	t.Handle(methodLockVersion, n.serveLockVersion)
+	t.Handle(methodRescale, n.serveRescale)
 	n.serveAdmin()
 	return nil
 }

@@ -117,6 +117,9 @@ type Options struct {
 	// AppliedLagBound is the lag, in entries, up to which a replica counts as
 	// ready. Default 10,000.
 	AppliedLagBound uint64
+	// Rescale says which rescale operations start by themselves. What the leader of the
+	// system group has counts.
+	Rescale RescalePolicy
 	// MaxClusterVersion is the highest cluster version that the node offers; a seam
 	// for tests of upgrades. Default: the highest that this build supports.
 	MaxClusterVersion int

@@ -210,6 +210,9 @@ func (n *Node) progressOf(ctx context.Context, v *meta.View, op *meta.Operation)
 	if r := v.Rollback(op.ID); r != nil {
 		return rollbackFetches(v, r, n.askProgress(ctx, v, op.ID)), nil
 	}
+	if r := v.Rescale(op.ID); r != nil {
+		return n.moveFetches(ctx, v, r), nil
+	}
 	from := v.RestoreUnderWay()
 	if from == nil {
 		return nil, nil

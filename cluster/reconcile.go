@@ -55,20 +55,13 @@ func (n *Node) reconcile(v *meta.View) {
 		}
 	}
 	for _, rec := range v.Shards() {
-		if n.asks(rec, replicaOn(rec, n.opts.NodeID)) {
+		if n.asks(rec, rec.On(n.opts.NodeID)) && !n.awaitsParent(v, rec) {
 			n.reconcileBeside(rec.ID)
 		}
 	}
-}
-
-// replicaOn is the replica that a record gives to a node, nil if none.
-func replicaOn(rec *meta.Shard, node base.NodeID) *meta.Replica {
-	for i := range rec.Replicas {
-		if rec.Replicas[i].Node == node {
-			return &rec.Replicas[i]
-		}
+	if v.Version() >= meta.VersionRescale {
+		n.findLeftovers(v)
 	}
-	return nil
 }
 
 // maxOpening bounds the replicas that are opened or closed at once: it takes more
@@ -91,9 +84,13 @@ func (n *Node) reconcileBeside(id base.GroupID) {
 		select {
 		case n.opening <- struct{}{}:
 			// It may have waited for long: the newest record counts.
-			if v, err := n.metaView(); err == nil && v.Shard(id) != nil {
+			if v, err := n.metaView(); err == nil && n.leftOver(v, id) {
+				if err := n.removeLeftover(id); err != nil && n.ctx.Err() == nil {
+					n.logger.Error("removing a replica", "group", id.String(), "error", err)
+				}
+			} else if err == nil && v.Shard(id) != nil {
 				rec := v.Shard(id)
-				changed = n.reconcileShard(rec, replicaOn(rec, n.opts.NodeID))
+				changed = n.reconcileShard(rec, rec.On(n.opts.NodeID))
 			}
 			<-n.opening
 		case <-n.ctx.Done():
@@ -167,6 +164,9 @@ func (n *Node) reconcileShard(rec *meta.Shard, self *meta.Replica) (changed bool
 	if r.Raft != nil {
 		r.Spawn(r.checkLoop)
 		r.Spawn(r.watchLag)
+		if rec.Origin != nil && rec.PreferredLeader == self.Node {
+			r.Spawn(func() { r.Campaign(childTerm) })
+		}
 	}
 	return true
 }
@@ -263,6 +263,8 @@ func (r *replica) check(v *meta.View) {
 		r.machine.ReleaseMarks()
 	}
 	r.checkExpiry()
+	r.load.sample(r.machine.Header(), time.Now())
+	r.checkReshaping(v)
 	if !r.alone && r.lag.level.Load() && r.ready() == "" {
 		r.alone = r.removeReplaced()
 	}
@@ -290,27 +292,17 @@ func (r *replica) check(v *meta.View) {
 		}
 	}
 	if rec := v.Shard(r.ID); rec != nil {
-		if err := r.changeMembers(rec, polled); err != nil {
-			r.Logger.Warn("changing the members", "error", err)
+		if !r.HasMembers(raftgroup.MembersOf(rec)) {
+			ctx, cancel := context.WithTimeout(r.Ctx, r.node.rescaleTimeout())
+			defer cancel()
+			if _, err := r.followRecord(ctx); err != nil && !errors.Is(err, base.ErrNotReady) && !errors.Is(err, base.ErrNotLeader) {
+				r.Logger.Warn("changing the members", "error", err)
+			}
 		}
 		if r.machine.Header().Fence == 0 { // who leads then leads for a reason
 			r.balance(rec, polled)
 		}
 	}
-}
-
-// changeMembers brings the group a step nearer to its record, but not while it is
-// being rolled back: who is prepared then is to stay. It does not wait for a rollback
-// that is being proposed, which needs a quorum: the next look comes.
-func (r *replica) changeMembers(rec *meta.Shard, polled map[raft.ServerID]transport.TermAnswer) error {
-	if !r.backup.MembersLock().TryLock() {
-		return nil
-	}
-	defer r.backup.MembersLock().Unlock()
-	if r.machine.Header().Fence != 0 {
-		return nil
-	}
-	return r.ReconcileMembers(raftgroup.MembersOf(rec), polled)
 }
 
 // purgeRounds is for how many looks the leader goes on with ticks after its own

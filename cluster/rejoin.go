@@ -43,7 +43,7 @@ func (n *Node) planRejoin(ctx context.Context, v *meta.View, node base.NodeID) (
 	}
 	var shards []base.GroupID
 	for _, rec := range v.Shards() {
-		if replicaOn(rec, node) == nil {
+		if rec.On(node) == nil {
 			continue
 		}
 		if n.othersAreQuorum(ctx, v, damageReport{Group: rec.ID, Node: node}) != nil {
@@ -146,7 +146,7 @@ func (n *Node) finishRejoin() error {
 			id.Replicas = map[base.GroupID]uint64{}
 		}
 		for _, rec := range v.Shards() {
-			if self := replicaOn(rec, id.Node); self != nil {
+			if self := rec.On(id.Node); self != nil {
 				id.Replicas[rec.ID] = max(id.Replicas[rec.ID], self.Generation)
 			}
 		}

@@ -107,5 +107,10 @@ func (r *replica) NextStore() (string, error) {
 			newest = max(newest, n)
 		}
 	}
-	return fmt.Sprintf("store-%d", newest+1), nil
+	for { // a merge may have taken a name whose directory is not there yet
+		last := r.lastStore.Load()
+		if next := max(newest, last) + 1; r.lastStore.CompareAndSwap(last, next) {
+			return fmt.Sprintf("store-%d", next), nil
+		}
+	}
 }

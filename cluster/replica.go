@@ -70,6 +70,13 @@ type replica struct {
 	balanceSince time.Time
 	// alone: no files of older generations are left beside this one's.
 	alone bool
+
+	reshaping reshaping
+	load      loadMeter
+	// openedEpoch is the epoch that the store had when the replica started.
+	openedEpoch base.Epoch
+	// lastStore is the highest number that NextStore has given.
+	lastStore atomic.Uint64
 }
 
 const (
@@ -84,7 +91,7 @@ func (n *Node) openReplica(rec *meta.Shard, self meta.Replica) (_ *replica, err 
 	r := &replica{node: n, generation: self.Generation, birth: rec.Birth, declaring: make(chan struct{}, 1),
 		ticking: make(chan struct{}, 1), Group: raftgroup.Group{ID: rec.ID, Replica: self.ReplicaID},
 		rng: keygroup.Range{Lo: keygroup.Group(rec.Lo), Hi: keygroup.Group(rec.Hi)},
-		dir: filepath.Join(n.opts.DataDir, "groups", fmt.Sprintf("%d", uint64(rec.ID)), fmt.Sprintf("%d", self.Generation))}
+		dir: filepath.Join(n.shardDir(rec.ID), fmt.Sprintf("%d", self.Generation))}
 	r.backup = n.backup.NewShard(r, backup.ShardOptions{Group: &r.Group, Dir: r.dir, Birth: r.birth, Range: r.rng, Snapping: &r.snapping, KeptBytes: &r.keptBytes})
 	existed := n.Identity().Replicas[rec.ID] >= self.Generation
 	if why := r.lost(rec.ID, existed); why != "" {
@@ -113,7 +120,7 @@ func (n *Node) openReplica(rec *meta.Shard, self meta.Replica) (_ *replica, err 
 		}
 	}
 	failpoint.Hit("cluster.replica.noted")
-	err = datadir.MissingAsCorrupt(r.openStore())
+	err = datadir.MissingAsCorrupt(r.openStore(rec))
 	if err == nil {
 		failpoint.Hit("cluster.replica.store-open")
 		err = r.backup.Seed(rec, self)
@@ -151,7 +158,7 @@ func (n *Node) openReplica(rec *meta.Shard, self meta.Replica) (_ *replica, err 
 // an empty log once; the others start empty and get everything from it. So there
 // is never more than one bootstrapped first entry (B24).
 func firstConfiguration(rec *meta.Shard, self meta.Replica) *raft.Configuration {
-	if rec.Seed != nil || self.Generation != 1 || rec.Replicas[0].Node != self.Node {
+	if rec.Seed != nil || rec.Origin != nil || rec.MaxGeneration > 1 || self.Generation != 1 || rec.Replicas[0].Node != self.Node {
 		return nil
 	}
 	c := &raft.Configuration{}
@@ -197,13 +204,18 @@ func (r *replica) markDamaged(id base.GroupID, replica base.ReplicaID, why strin
 }
 
 // openStore opens the live store and the snapshots.
-func (r *replica) openStore() error {
+func (r *replica) openStore(rec *meta.Shard) error {
 	if err := datadir.MakeDirs(r.node.opts.DataDir, r.dir); err != nil {
 		return err
 	}
 	var err error
 	if r.snaps, err = openSnapStore(r.dir, r.Logger, r.node.remover.remove); err != nil {
 		return err
+	}
+	if child, err := r.startsFromParent(rec); err != nil {
+		return err
+	} else if child {
+		return r.openChild(rec)
 	}
 	name, err := r.CurrentStore()
 	if err == nil {
@@ -217,7 +229,6 @@ func (r *replica) openStore() error {
 	if err != nil {
 		return err
 	}
-	r.backup.Attach(r.machine, r.snaps, r.snaps.hashes, r.metrics)
 	return r.removeOldStores(name)
 }
 
@@ -227,10 +238,18 @@ func (r *replica) openMachine(name string) error {
 	if err != nil {
 		return fmt.Errorf("opening %s: %w", name, datadir.MissingAsCorrupt(err))
 	}
-	r.machine, err = raftfsm.Open(store, raftfsm.Options{OnFatal: r.machineFailed, OnBarrier: r.backup.BarrierPassed, OnRollback: r.backup.RollBack})
+	return r.adoptStore(store)
+}
+
+// adoptStore opens the state machine on a store, which it closes if that fails.
+func (r *replica) adoptStore(store engine.Store) (err error) {
+	r.machine, err = raftfsm.Open(store, raftfsm.Options{OnFatal: r.machineFailed, OnBarrier: r.backup.BarrierPassed, OnRollback: r.backup.RollBack,
+		OnSplit: r.keepForChild, OnAbsorb: r.absorb})
 	if err != nil {
 		return errors.Join(err, store.Close())
 	}
+	r.openedEpoch = r.machine.Header().Epoch
+	r.backup.Attach(r.machine, r.snaps, r.snaps.hashes, r.metrics)
 	return nil
 }
 

@@ -97,6 +97,7 @@ func (r *replica) answer(ctx context.Context, req *ReadRequest) (*ReadReply, err
 // answerFrom answers the queries that have not failed yet.
 func (r *replica) answerFrom(ctx context.Context, v *raftfsm.ReadView, req *ReadRequest, failed []error) (_ *ReadReply, err error) {
 	r.metrics.reads.Inc()
+	r.load.reads.Add(uint64(len(req.Queries)))
 	reply := &ReadReply{Token: v.Token()}
 	queries := make([]*state.Query, len(req.Queries))
 	for i := range req.Queries {

@@ -87,6 +87,12 @@ func (r *replica) status() GroupStatus {
 	}
 	h := r.machine.Header()
 	st.Applied, st.Epoch, st.Sequence = h.AppliedIndex, h.Epoch, h.Sequence
+	if h.M != 0 {
+		st.Range, st.Settling = h.Range, !r.settled()
+	}
+	if st.State == "leader" { // a follower that catches up applies faster than clients write
+		st.OpsPerSecond = r.load.perSecond()
+	}
 	for _, d := range h.Declarations() {
 		st.States = append(st.States, uint32(d.ID))
 	}
@@ -144,7 +150,7 @@ func (n *Node) Ready() (bool, string) {
 	}
 	for _, rec := range v.Shards() {
 		for _, rep := range rec.Replicas {
-			if rep.Node != n.opts.NodeID {
+			if rep.Node != n.opts.NodeID || rep.Role == meta.RoleLearner { // a learner is moving in or out
 				continue
 			}
 			n.mu.Lock()

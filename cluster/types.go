@@ -216,6 +216,10 @@ type GroupStatus struct {
 	DamageFound bool `json:"damageFound,omitempty"`
 	// States are the ids of the states that the replica knows as declared.
 	States []uint32 `json:"states,omitempty"`
+	// OpsPerSecond is the recent rate of mutations and reads, at the leader.
+	OpsPerSecond float64 `json:"opsPerSecond,omitempty"`
+	// Settling says that the files still reflect the range before a split or merge.
+	Settling bool `json:"settling,omitempty"`
 }
 
 // NodeStatus is what one node says about itself.

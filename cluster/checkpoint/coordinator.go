@@ -200,7 +200,7 @@ func (c *Coordinator) Step(in Input) []Action {
 			txn, err := meta.PlanDeletionsTxn(v, in.WallMs)
 			propose("planning deletions", txn, err)
 		}
-		if c.due(&in) {
+		if c.due(&in) && v.ChangingRanges() == nil {
 			txn, _, err := meta.StartCheckpointTxn(v, in.WallMs, Spec(&in, true))
 			propose("starting an automatic checkpoint", txn, err)
 			if err != nil {

@@ -32,6 +32,10 @@ type Options struct {
 	// Restore names the checkpoint that the cluster is founded with, as cluster init
 	// does.
 	Restore string
+	// Replication is the number of replicas; default 3, or Nodes if that is less.
+	Replication int
+	// Rescale says which rescale operations start by themselves.
+	Rescale node.RescalePolicy
 }
 
 // Cluster is a running cluster.
@@ -70,7 +74,9 @@ func New(t testing.TB, o Options) *Cluster {
 	}
 	c.openObjects(o.Beside)
 	c.nodes = testcluster.New(t, testcluster.Options{Nodes: o.Nodes, Shards: o.Shards, Engine: o.Engine, Unfounded: o.Unfounded || o.Restore != "",
-		Configure: func(i int, n *node.Options) { n.GRPCAddr, n.Objects, n.ObjectsURI = c.addresses[i], c.objects, c.uri }})
+		Replication: o.Replication, Configure: func(i int, n *node.Options) {
+			n.GRPCAddr, n.Objects, n.ObjectsURI, n.Rescale = c.addresses[i], c.objects, c.uri, o.Rescale
+		}})
 	t.Cleanup(func() {
 		for i := range c.servers {
 			c.stopServing(i)
@@ -179,6 +185,22 @@ func (c *Cluster) Start(i int) {
 		return err
 	})
 	c.serve(i, l)
+}
+
+// Add starts a further, empty node and returns its index. It belongs to the cluster only
+// after a node-add operation.
+func (c *Cluster) Add(zone string) int {
+	c.t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		c.t.Fatalf("listening: %v", err)
+	}
+	c.mu.Lock()
+	c.addresses, c.servers = append(c.addresses, l.Addr().String()), append(c.servers, nil)
+	c.mu.Unlock()
+	i := c.nodes.Add(zone)
+	c.serve(i, l)
+	return i
 }
 
 // Restart stops and starts a node.

@@ -15,6 +15,7 @@ import (
 	"github.com/keelstate/keelstate/broadcast"
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster/internal/datadir"
+	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
 	"github.com/keelstate/keelstate/cluster/internal/system"
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/internal/base"
@@ -244,7 +245,7 @@ func (r *Shard) buildSeed(ctx context.Context, operation uint64, rec *meta.Shard
 		return errors.Join(err, stores[0].Close())
 	}
 	failpoint.Hit("cluster.restore.assembled")
-	return r.publishSeed(ctx, stores[0], rec.Seed, seedConfiguration(voters))
+	return r.publishSeed(ctx, stores[0], voters)
 }
 
 // statesOf are the numbers of the states that a checkpoint knows.
@@ -318,9 +319,8 @@ func (r *Shard) openSources(ctx context.Context, sources []fetchedSource) ([]eng
 }
 
 // publishSeed makes an assembled store, which it closes, the replica's first
-// snapshot. The term is durable before: a log that goes on behind a snapshot never
-// has a lower term than the snapshot.
-func (r *Shard) publishSeed(ctx context.Context, store engine.Store, seed *meta.ShardSeed, voters raft.Configuration) error {
+// snapshot.
+func (r *Shard) publishSeed(ctx context.Context, store engine.Store, voters []base.NodeID) error {
 	machine, err := raftfsm.Open(store, raftfsm.Options{OnFatal: func(error) {}})
 	if err != nil {
 		return errors.Join(err, store.Close())
@@ -329,27 +329,33 @@ func (r *Shard) publishSeed(ctx context.Context, store engine.Store, seed *meta.
 	if err := errors.Join(store.Checkpoint(cut), machine.Close()); err != nil {
 		return fmt.Errorf("taking a checkpoint of the restored shard: %w", err)
 	}
-	raw, err := r.snaps.Stage(ctx, cut, ManifestOf(header, r.node.opts.Driver.Name()))
+	if err := FirstSnapshot(ctx, r.Group, r.snaps, cut, ManifestOf(header, r.node.opts.Driver.Name()), voters); err != nil {
+		return err
+	}
+	failpoint.Hit("cluster.restore.published")
+	r.removeLeftOfSeed()
+	return nil
+}
+
+// FirstSnapshot makes an engine checkpoint the snapshot that a new group starts from. The
+// term is durable first, so the log after the snapshot never has a lower one.
+func FirstSnapshot(ctx context.Context, g *raftgroup.Group, snaps Snapshots, checkpoint string, m *snapshot.Manifest, voters []base.NodeID) error {
+	raw, err := snaps.Stage(ctx, checkpoint, m)
 	if err != nil {
 		return err
 	}
-	if err := r.Guard.SetTerm(seed.Term); err != nil {
-		return fmt.Errorf("storing the term of the restored shard: %w", err)
+	if err := g.Guard.SetTerm(m.Term); err != nil {
+		return fmt.Errorf("storing the first term of %s: %w", g.ID, err)
 	}
 	failpoint.Hit("cluster.restore.before-publish")
-	sink, err := r.snaps.Create(raft.SnapshotVersionMax, seed.Index, seed.Term, voters, seed.Index, nil)
+	sink, err := snaps.Create(raft.SnapshotVersionMax, m.Index, m.Term, seedConfiguration(voters), m.Index, nil)
 	if err != nil {
 		return err
 	}
 	if _, err := sink.Write(raw); err != nil {
 		return errors.Join(err, sink.Cancel())
 	}
-	if err := sink.Close(); err != nil {
-		return err
-	}
-	failpoint.Hit("cluster.restore.published")
-	r.removeLeftOfSeed()
-	return nil
+	return sink.Close()
 }
 
 // seedConfiguration is the configuration that a shard from a checkpoint begins

@@ -17,7 +17,7 @@ func (n *Manager) StartCheckpoint(ctx context.Context, s *system.System, savepoi
 	for {
 		changed, running := n.host.Changed(), false
 		_, err := s.Update(ctx, func(v *meta.View) (broadcast.Txn, error) {
-			running = v.RunningCheckpoint() != nil
+			running = v.RunningCheckpoint() != nil || v.ChangingRanges() != nil
 			if v.Cluster() == nil || len(v.Shards()) == 0 {
 				return broadcast.Txn{}, base.ErrNotReady
 			}
@@ -36,7 +36,7 @@ func (n *Manager) StartCheckpoint(ctx context.Context, s *system.System, savepoi
 		if verr == nil && v.RunningRollback() != nil {
 			return 0, fmt.Errorf("starting a checkpoint: %w", err)
 		}
-		if !errors.Is(err, base.ErrConflict) || verr != nil || v.RunningCheckpoint() == nil {
+		if !errors.Is(err, base.ErrConflict) || verr != nil || v.RunningCheckpoint() == nil && v.ChangingRanges() == nil {
 			if errors.Is(err, base.ErrConflict) && running && verr == nil {
 				continue // the one that ran has ended meanwhile
 			}
@@ -45,6 +45,9 @@ func (n *Manager) StartCheckpoint(ctx context.Context, s *system.System, savepoi
 		select {
 		case <-changed:
 		case <-ctx.Done():
+			if op := v.ChangingRanges(); op != nil {
+				return 0, fmt.Errorf("waiting for the end of operation %d (%s): %w: %w", op.ID, op.Kind, base.ErrNotReady, ctx.Err())
+			}
 			return 0, fmt.Errorf("waiting for the end of checkpoint %d: %w: %w", v.RunningCheckpoint().Number, base.ErrNotReady, ctx.Err())
 		case <-n.ctx.Done():
 			return 0, base.ErrShuttingDown

@@ -17,13 +17,15 @@ type Member struct {
 	ID    raft.ServerID
 	Node  base.NodeID
 	Voter bool
+	// Preferred says that it should lead.
+	Preferred bool
 }
 
 // MembersOf lists the members that a shard record asks for.
 func MembersOf(rec *meta.Shard) []Member {
 	out := make([]Member, len(rec.Replicas))
 	for i, r := range rec.Replicas {
-		out[i] = Member{ID: raft.ServerID(r.ReplicaID), Node: r.Node, Voter: r.Role == meta.RoleVoter}
+		out[i] = Member{ID: raft.ServerID(r.ReplicaID), Node: r.Node, Voter: r.Role == meta.RoleVoter, Preferred: r.Node == rec.PreferredLeader}
 	}
 	return out
 }
@@ -34,7 +36,8 @@ const ConfigTimeout = 10 * time.Second
 // ReconcileMembers moves the group's configuration one step towards what is
 // wanted: first out with replicas that are not wanted (a replaced generation
 // never answers again), then in with new ones as learners, then learners that
-// have caught up become voters. It runs on the leader; one change at a time.
+// have caught up become voters, and last, voters that should not vote become learners.
+// It runs on the leader; one change at a time.
 func (g *Group) ReconcileMembers(want []Member, polled map[raft.ServerID]transport.TermAnswer) error {
 	f := g.Raft.GetConfiguration()
 	if err := f.Error(); err != nil {
@@ -97,7 +100,7 @@ func (g *Group) promote(ctx context.Context, want []Member, have map[raft.Server
 			return err
 		}
 	}
-	return nil
+	return g.demote(ctx, want, have, polled)
 }
 
 // promoteAt is the commit index when this leader first looked at a learner.

@@ -49,11 +49,16 @@ const MaxSystemVoters = 5
 // (in the order of their ids) as voters.
 func (s *System) WantedMembers(v *meta.View) []raftgroup.Member {
 	var out []raftgroup.Member
+	voters := 0
 	for _, rec := range v.Nodes() {
 		if rec.DiskID == "" || rec.State == meta.NodeRemoved {
 			continue
 		}
-		out = append(out, raftgroup.Member{ID: s.SystemReplica(rec.ID), Node: rec.ID, Voter: len(out) < MaxSystemVoters})
+		votes := rec.State == meta.NodeMember && voters < MaxSystemVoters
+		if votes {
+			voters++
+		}
+		out = append(out, raftgroup.Member{ID: s.SystemReplica(rec.ID), Node: rec.ID, Voter: votes})
 	}
 	return out
 }

@@ -1,0 +1,154 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+	"unicode/utf8"
+
+	"github.com/keelstate/keelstate/broadcast"
+	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/rescale"
+	"github.com/keelstate/keelstate/internal/base"
+)
+
+// RescaleRequest asks for a change of the nodes or the shard map (docs/rescale.md).
+type RescaleRequest struct {
+	// Kind is meta.OperationSplit or another of the rescale operations.
+	Kind string
+	// Token makes a retry return the operation of the first call. It may be empty.
+	Token  string
+	DryRun bool
+	// Node is the subject of a node operation, or the target of a move.
+	Node     base.NodeID
+	RaftAddr string
+	// From is the source of a move; empty lets the plan choose.
+	From base.NodeID
+	// Shard is the subject of a shard operation, and Other the second shard of a merge.
+	Shard, Other base.GroupID
+	// At is the first key group of a split's child; nil is the middle.
+	At *int
+}
+
+// RescalePlan is what a RescaleRequest does.
+type RescalePlan struct {
+	// Operation is 0 for a dry run, and if there is nothing to do.
+	Operation uint64
+	Summary   string
+	Warnings  []string
+	Moves     []meta.Move
+	// Shards are the two of a split or merge in order of their ranges, or the one that moves.
+	Shards []base.GroupID
+	// LinkedBytes are reused by hard links on each replica.
+	LinkedBytes uint64
+}
+
+const maxTokenBytes = 64
+
+// Rescale checks a request and starts its operation, which Operations then shows.
+func (n *Node) Rescale(ctx context.Context, req RescaleRequest) (*RescalePlan, error) {
+	s, err := n.founded()
+	if err != nil {
+		return nil, err
+	}
+	if len(req.Token) > maxTokenBytes || !utf8.ValidString(req.Token) {
+		return nil, base.Invalid("token", "use at most 64 bytes of UTF-8")
+	}
+	if _, err := s.Sync(ctx); err != nil { // the survey must ask a node that was just added
+		return nil, err
+	}
+	facts, err := n.survey(ctx)
+	if err != nil {
+		return nil, err
+	}
+	want := rescale.Intent{Kind: req.Kind, Token: req.Token, Node: req.Node, RaftAddr: req.RaftAddr, From: req.From, Shard: req.Shard, Other: req.Other, At: req.At}
+	plan, err := n.startRescale(ctx, facts, want, req.DryRun)
+	if err != nil {
+		return nil, err
+	}
+	return &RescalePlan{Operation: plan.Operation, Summary: plan.Summary, Warnings: plan.Warnings, Moves: plan.Spec.Moves, LinkedBytes: plan.LinkedBytes,
+		Shards: slices.DeleteFunc([]base.GroupID{plan.Spec.Left, plan.Spec.Right}, func(id base.GroupID) bool { return id == 0 })}, nil
+}
+
+func (n *Node) startRescale(ctx context.Context, facts *rescale.Facts, want rescale.Intent, dryRun bool) (plan *rescale.Plan, err error) {
+	if want.Birth = randomBirth(); want.Token == "" {
+		want.Token = randomID()
+	}
+	_, err = n.system.Load().Update(ctx, func(v *meta.View) (_ broadcast.Txn, err error) {
+		if op := rescale.Started(v, want.Token); op != nil {
+			plan = &rescale.Plan{Operation: op.ID, Spec: op.RescaleSpec, Summary: "an earlier attempt of this request has started the operation"}
+		} else if plan, err = rescale.NewPlan(v, n.wallMs(), facts, want); err != nil {
+			return broadcast.Txn{}, err
+		}
+		if dryRun {
+			plan.Operation, plan.Txn = 0, broadcast.Txn{}
+		}
+		return plan.Txn, nil
+	})
+	if err == nil && plan.Operation != 0 {
+		n.logger.Info("started an operation", "operation", plan.Operation, "plan", plan.Summary, "automatic", want.Automatic)
+	}
+	return plan, err
+}
+
+// AbortOperation gives up a rescale operation, which then ends as failed. It is
+// base.ErrConflict if it is too late for that.
+func (n *Node) AbortOperation(ctx context.Context, id uint64, dryRun bool) error {
+	return n.abortRescale(ctx, id, "aborted by an operator", dryRun)
+}
+
+func (n *Node) abortRescale(ctx context.Context, id uint64, why string, dryRun bool) error {
+	s, err := n.founded()
+	if err != nil {
+		return err
+	}
+	_, err = s.Update(ctx, func(v *meta.View) (broadcast.Txn, error) {
+		txn, err := rescale.Abort(v, n.wallMs(), id, why)
+		if dryRun {
+			txn = broadcast.Txn{}
+		}
+		return txn, err
+	})
+	return err
+}
+
+// survey asks all nodes for what plans depend on.
+func (n *Node) survey(ctx context.Context) (*rescale.Facts, error) {
+	status, err := n.Status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	facts := &rescale.Facts{Up: map[base.NodeID]bool{}, Shards: map[base.GroupID]rescale.ShardFacts{}}
+	for _, node := range status.Nodes {
+		facts.Up[node.Node.ID] = true
+		for _, g := range node.Groups {
+			if !g.Voter || g.Damage != "" {
+				continue
+			}
+			f := facts.Shards[g.Group]
+			f.Voting = append(f.Voting, node.Node.ID)
+			f.Bytes, f.Ops, f.Settling = max(f.Bytes, g.DiskBytes), max(f.Ops, g.OpsPerSecond), f.Settling || g.Settling
+			facts.Shards[g.Group] = f
+		}
+	}
+	return facts, nil
+}
+
+// moveFetches is how far the moves of an operation are.
+func (n *Node) moveFetches(ctx context.Context, v *meta.View, op *meta.Rescale) []ShardFetch {
+	var out []ShardFetch
+	for i, m := range op.Moves {
+		if m.LeaderOnly {
+			continue
+		}
+		f := ShardFetch{Group: m.Shard, Due: int64(m.Bytes)}
+		if i < op.Next || i == op.Next && op.Moving && v.Shard(m.Shard).On(m.To).Role == meta.RoleVoter {
+			f.Here = f.Due
+		} else if i == op.Next && op.Moving {
+			if p := n.askProgress(ctx, v, 0)[m.To][m.Shard]; p.Due > 0 {
+				f.Due, f.Here = p.Due, p.Here
+			}
+		}
+		out = append(out, f)
+	}
+	return out
+}

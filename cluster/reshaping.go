@@ -1,0 +1,192 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"sync/atomic"
+	"syscall"
+
+	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/datadir"
+	"github.com/keelstate/keelstate/cluster/internal/handover"
+	"github.com/keelstate/keelstate/engine"
+	"github.com/keelstate/keelstate/engine/state"
+	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/raftfsm"
+)
+
+// What splits and merges share on a replica, and the clean-up after them.
+
+type reshaping struct {
+	warming atomic.Bool
+	// warmed is the last operation for which the files were hashed.
+	warmed  atomic.Uint64
+	merging atomic.Pointer[merging]
+	// settled is the epoch for which settleRange has succeeded.
+	settled  atomic.Uint64
+	settling atomic.Bool
+}
+
+func (r *replica) stores() handover.Stores {
+	return handover.Stores{Driver: r.node.opts.Driver, Remove: r.node.remover.remove, NewDir: func() (string, error) {
+		name, err := r.NextStore()
+		return filepath.Join(r.dir, name), err
+	}}
+}
+
+// withHandovers runs f while no other kept checkpoint of the node is made or removed.
+func (n *Node) withHandovers(ctx context.Context, f func() error) error {
+	select {
+	case n.handovers <- struct{}{}:
+		defer func() { <-n.handovers }()
+		return f()
+	case <-ctx.Done():
+		return fmt.Errorf("%w: %w", base.ErrNotReady, ctx.Err())
+	}
+}
+
+// reopenIfPassing makes a full disk or a shutdown during an entry replay it later.
+func (r *replica) reopenIfPassing(err error) error {
+	if err != nil && (r.Ctx.Err() != nil || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)) {
+		return fmt.Errorf("%w: %w", base.ErrReopen, err)
+	}
+	return datadir.MissingAsCorrupt(err)
+}
+
+// settled reports whether the store and snapshot have nothing of an earlier range.
+func (r *replica) settled() bool {
+	h := r.machine.Header()
+	return h.RangeIndex == 0 || r.reshaping.settled.Load() == uint64(h.Epoch)
+}
+
+// checkReshaping cleans up after splits and merges, finished or not.
+func (r *replica) checkReshaping(v *meta.View) {
+	if v.Version() < meta.VersionRescale {
+		return
+	}
+	h := r.machine.Header()
+	if m := r.reshaping.merging.Load(); m != nil {
+		if op := v.Operation(m.operation); h.Epoch >= m.epoch || op != nil && op.Phase == meta.PhaseFailed {
+			r.endMerging(m)
+		}
+	}
+	r.startSettling()
+	unused, _, err := r.frozenDirs(v, h)
+	if dir := r.node.splitDir(r.ID); h.M != 0 && handover.Kept(dir) {
+		unused = append(unused, dir)
+	}
+	for _, dir := range unused {
+		err = errors.Join(err, r.node.withHandovers(r.Ctx, func() error { return r.node.remover.remove(dir) }))
+	}
+	if err != nil && r.Ctx.Err() == nil {
+		r.Logger.Warn("removing what a split or merge left", "error", err)
+	}
+}
+
+// frozenDirs returns the kept right shards that no replay of the log can need, and whether
+// the log still has the Absorb entry of another.
+func (r *replica) frozenDirs(v *meta.View, h *raftfsm.Header) (unused []string, inLog bool, err error) {
+	first, err := r.Log.FirstIndex()
+	if err != nil {
+		return nil, false, err
+	}
+	names, err := datadir.DirNames(r.dir)
+	for _, name := range names {
+		var epoch, attempt uint64
+		if _, err := fmt.Sscanf(name, frozenName, &epoch, &attempt); err != nil {
+			continue
+		}
+		passed := uint64(h.Epoch) >= epoch
+		if passed && (first == 0 || first > h.RangeIndex) || !passed && thawed(v, r.ID, base.Epoch(epoch), attempt) {
+			unused = append(unused, filepath.Join(r.dir, name))
+		} else if passed {
+			inLog = true
+		}
+	}
+	return unused, inLog, err
+}
+
+// thawed reports whether the view proves that a merge attempt will never be absorbed.
+func thawed(v *meta.View, left base.GroupID, epoch base.Epoch, attempt uint64) bool {
+	if rec := v.Shard(left); uint64(v.Revision()) < attempt || rec == nil || rec.Epoch >= epoch {
+		return false
+	}
+	for _, op := range v.RunningRescales() {
+		if op.Kind == meta.OperationMerge && op.Left == left {
+			return op.Attempt > attempt
+		}
+	}
+	return true
+}
+
+func (r *replica) startSettling() {
+	if r.settled() || !r.reshaping.settling.CompareAndSwap(false, true) {
+		return
+	}
+	r.Spawn(func() {
+		defer r.reshaping.settling.Store(false)
+		h := r.machine.Header()
+		if err := r.settleRange(h); err != nil {
+			r.Logger.Debug("cleaning up after a split or merge; it is tried again", "error", err)
+			return
+		}
+		r.reshaping.settled.Store(uint64(h.Epoch))
+	})
+}
+
+// settleRange compacts away the keys outside the range and replaces the snapshot that pins
+// their files. After a merge it also cuts the log, because a new replica could not apply
+// the Absorb entry.
+func (r *replica) settleRange(h *raftfsm.Header) error {
+	v, err := r.node.metaView()
+	if err != nil {
+		return err
+	}
+	_, merged, err := r.frozenDirs(v, h)
+	if err != nil {
+		return err
+	}
+	newest, _, _, err := r.snaps.newest()
+	if err != nil {
+		return err
+	}
+	if !merged && h.Epoch == r.openedEpoch && newest != nil && newest.Index > h.RangeIndex {
+		return nil // done before a restart
+	}
+	if err := r.trim(h); err != nil && r.Ctx.Err() == nil {
+		r.Logger.Warn("compacting after a split; later compactions will free the space", "error", err)
+	}
+	if _, err := r.Leading(); err == nil && h.Frozen == 0 {
+		// The halves of a merge may have forgotten different sessions. This entry also
+		// gives Raft something to take a snapshot of.
+		if err := r.forgetDead(); err != nil {
+			return err
+		}
+	}
+	if !r.snapping.CompareAndSwap(false, true) {
+		return fmt.Errorf("another snapshot is being taken: %w", base.ErrNotReady)
+	}
+	defer r.snapping.Store(false)
+	if !merged {
+		_, err := r.takeSnapshot(r.Ctx, r.node.opts.LogKeepBytes)
+		return err
+	}
+	return r.CutLogThrough(h.RangeIndex)
+}
+
+func (r *replica) trim(h *raftfsm.Header) error {
+	store, release, err := r.machine.Store()
+	if err != nil {
+		return err
+	}
+	defer release()
+	if t, ok := store.(engine.Trimmer); ok {
+		lo, hi := state.Layout{M: h.M}.GroupBounds(h.Range)
+		if err := t.Trim(r.Ctx, lo, hi); err != nil {
+			return err
+		}
+	}
+	return store.Flush()
+}
