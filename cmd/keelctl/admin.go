@@ -26,7 +26,7 @@ var slowCall = keel.AttemptTimeout(0)
 
 func (a *app) clusterCommand() *cobra.Command {
 	c := &cobra.Command{Use: "cluster", Short: "Initialize and inspect the cluster", Example: "  keelctl cluster status"}
-	c.AddCommand(a.clusterInit(), a.clusterStatus(), a.clusterUpgrade())
+	c.AddCommand(a.clusterInit(), a.clusterStatus(), a.clusterUpgrade(), a.clusterRebalance())
 	return c
 }
 
@@ -167,8 +167,8 @@ func (a *app) topology(ctx context.Context) (t *keelstatepb.Topology, err error)
 }
 
 func (a *app) nodeCommand() *cobra.Command {
-	c := &cobra.Command{Use: "node", Short: "Inspect and recover nodes", Example: "  keelctl node list"}
-	c.AddCommand(a.nodeRejoin(), &cobra.Command{
+	c := &cobra.Command{Use: "node", Short: "List, add, remove and recover nodes", Example: "  keelctl node list"}
+	c.AddCommand(a.nodeAdd(), a.nodeReplace(), a.nodeDrain(), a.nodeRemove(), a.nodeRejoin(), &cobra.Command{
 		Use: "list", Short: "List the nodes of the cluster", Args: cobra.NoArgs,
 		Example: "  keelctl node list\n  keelctl node list -o jsonl --columns id,grpc",
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -194,7 +194,7 @@ func (a *app) nodeCommand() *cobra.Command {
 
 func (a *app) shardCommand() *cobra.Command {
 	c := &cobra.Command{Use: "shard", Short: "Inspect and operate shards", Example: "  keelctl shard list"}
-	c.AddCommand(a.shardList(), a.shardTransfer(), a.shardHash(), a.shardScrub(),
+	c.AddCommand(a.shardList(), a.shardTransfer(), a.shardHash(), a.shardScrub(), a.shardSplit(), a.shardMerge(), a.shardMove(),
 		a.shardJob("snapshot", "Take a snapshot of a shard at its leader", "Snapshot", a.snapshot),
 		a.shardJob("compact", "Compact a shard's store at every replica", "Compaction", a.compact))
 	return c

@@ -82,6 +82,16 @@ var columns = map[string]string{
 	"cluster upgrade finalize": upgradeColumns,
 	"node rejoin":              "node replicas",
 
+	"node add":          rescaleColumns,
+	"node replace":      rescaleColumns,
+	"node drain":        rescaleColumns,
+	"node remove":       rescaleColumns,
+	"shard split":       rescaleColumns,
+	"shard merge":       rescaleColumns,
+	"shard move":        rescaleColumns,
+	"cluster rebalance": rescaleColumns,
+	"operation abort":   operationColumns,
+
 	"broadcast put":      revisionColumns,
 	"broadcast put-all":  revisionColumns,
 	"broadcast remove":   revisionColumns,

@@ -144,6 +144,10 @@ func TestEveryCommand(t *testing.T) {
 	const rejoin = "keelctl node rejoin" // it needs a cluster that has lost a node
 	covered[rejoin] = true
 	noteKeys(t, printed, rejoin, rejoinStoppedNode(t))
+	for leaf, stdout := range rescaleCommands(t) {
+		covered[leaf] = true
+		noteKeys(t, printed, leaf, stdout)
+	}
 	for _, leaf := range leaves(root) {
 		path := strings.TrimPrefix(leaf.CommandPath(), "keelctl ")
 		if known, seen := sorted(strings.Fields(columns[path])), sorted(slices.Collect(maps.Keys(printed[leaf.CommandPath()]))); len(seen) > 0 || len(known) == 0 {

@@ -20,8 +20,8 @@ const (
 )
 
 func (a *app) operationCommand() *cobra.Command {
-	c := &cobra.Command{Use: "operation", Short: "Inspect and follow long operations", Example: "  keelctl operation list"}
-	c.AddCommand(a.operationList(), a.operationShow(), a.operationWatch())
+	c := &cobra.Command{Use: "operation", Short: "Inspect, follow and abort long operations", Example: "  keelctl operation list"}
+	c.AddCommand(a.operationList(), a.operationShow(), a.operationWatch(), a.operationAbort())
 	return c
 }
 
@@ -108,12 +108,7 @@ func (a *app) watch(ctx context.Context, id string, first time.Duration) error {
 	if err != nil {
 		return err
 	}
-	f := follower[*keelstatepb.Operation]{app: a, bound: first, name: "operation " + id, line: progress, ended: (*keelstatepb.Operation).GetDone,
-		meter: func(o *keelstatepb.Operation) meter { return fetchMeter(o.GetFetches()) },
-		look: func(ctx context.Context, o *keelstatepb.Operation) (*keelstatepb.Operation, error) {
-			return a.operation(ctx, id)
-		}}
-	last, err := f.follow(ctx, o)
+	last, err := a.followOperation(ctx, o, first)
 	if err != nil {
 		return err
 	}
@@ -127,6 +122,16 @@ func (a *app) watch(ctx context.Context, id string, first time.Duration) error {
 		return &unhealthy{progress(last)}
 	}
 	return nil
+}
+
+func (a *app) followOperation(ctx context.Context, o *keelstatepb.Operation, look time.Duration) (*keelstatepb.Operation, error) {
+	id := o.GetId()
+	f := follower[*keelstatepb.Operation]{app: a, bound: look, name: "operation " + id, line: progress, ended: (*keelstatepb.Operation).GetDone,
+		meter: func(o *keelstatepb.Operation) meter { return fetchMeter(o.GetFetches()) },
+		look: func(ctx context.Context, o *keelstatepb.Operation) (*keelstatepb.Operation, error) {
+			return a.operation(ctx, id)
+		}}
+	return f.follow(ctx, o)
 }
 
 // progress is an operation in one line.

@@ -84,9 +84,15 @@ build. It cannot be undone, and it is safe to repeat.`,
 	return c
 }
 
-// maintain calls the Maintenance service under --timeout. During an upgrade it
-// passes over the nodes whose build does not have the service.
 func (a *app) maintain(ctx context.Context, reads bool, f func(context.Context, keelstatepb.MaintenanceClient) error) error {
+	return a.callNewService(ctx, reads, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+		return f(ctx, keelstatepb.NewMaintenanceClient(conn))
+	})
+}
+
+// callNewService calls a service under --timeout. During an upgrade it passes over the
+// nodes whose build does not have the service.
+func (a *app) callNewService(ctx context.Context, reads bool, f func(context.Context, grpc.ClientConnInterface) error) error {
 	ctx, cancel := a.bounded(ctx)
 	defer cancel()
 	if _, err := a.topology(ctx); err != nil {
@@ -98,7 +104,7 @@ func (a *app) maintain(ctx context.Context, reads bool, f func(context.Context, 
 	tooOld := map[grpc.ClientConnInterface]bool{}
 	allTooOld := false
 	err := a.call(ctx, reads, func(ctx context.Context, conn grpc.ClientConnInterface) error {
-		err := f(ctx, keelstatepb.NewMaintenanceClient(conn))
+		err := f(ctx, conn)
 		if err == nil || !errors.Is(apierr.FromError(err), keel.ErrUnsupported) {
 			return err
 		}
@@ -110,7 +116,7 @@ func (a *app) maintain(ctx context.Context, reads bool, f func(context.Context, 
 	}, slowCall)
 	if allTooOld {
 		return keel.NewError(keel.ErrPrecondition, keel.OutcomeNotApplied, "cluster_version",
-			"the cluster is at version 1, and no node that answers supports a later one; upgrade every node, then run: keelctl cluster upgrade finalize")
+			"no node that answers supports the cluster version that this needs; upgrade every node, then run: keelctl cluster upgrade finalize")
 	}
 	return err
 }

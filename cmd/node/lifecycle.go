@@ -174,6 +174,7 @@ func (p *process) startNode() error {
 	if p.objects != nil {
 		o.Objects, o.ObjectsURI, o.RebuildFromStore = p.objects, c.objects.uri, c.objects.rebuildFromStore
 	}
+	o.Rescale = c.rescale
 	if o.ScrubInterval = c.scrubInterval; c.scrubInterval == 0 {
 		o.ScrubInterval = -1
 	}

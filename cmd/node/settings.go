@@ -55,6 +55,7 @@ type config struct {
 	pprof, faultInjection                                        bool
 	drainTimeout                                                 time.Duration
 	scrubInterval                                                time.Duration // 0: off
+	rescale                                                      cluster.RescalePolicy
 	logSize                                                      int64
 	objects                                                      objects
 	checkpoints                                                  checkpoints
@@ -122,7 +123,7 @@ func nodeSettings() []setting {
 		{name: "drain-timeout", def: "30s", usage: "how long a stop waits for leadership transfers and running calls", set: setDrainTimeout},
 		{name: "scrub-interval", def: "24h", usage: "how often each replica reads and checks all of its files, at most 16 MiB/s; 0: only on request", set: setScrubInterval},
 		{name: "log-size", def: "64MiB", usage: "size of a shard's Raft log at which its store is flushed and the log cut; a restart applies at most that again", set: setLogSize},
-	}, objectStoreSettings(), rebuildSettings(), checkpointSettings(), commonSettings("rocks", "1GiB", "info"))
+	}, objectStoreSettings(), rebuildSettings(), checkpointSettings(), rescaleSettings(), commonSettings("rocks", "1GiB", "info"))
 }
 
 // commonSettings are shared with the throw-away node.

@@ -1,0 +1,46 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/keelstate/keelstate/client/keeltest/cluster"
+)
+
+// rescaleCommands runs every rescale command, and returns what each printed as JSON.
+func rescaleCommands(t *testing.T) map[string]string {
+	t.Helper()
+	c := cluster.New(t, cluster.Options{Nodes: 3})
+	printed := map[string]string{}
+	expect := func(wantCode int, wantText, line string) {
+		t.Helper()
+		args := strings.Fields(line)
+		code, stdout, stderr := keelctl(c.Endpoints()[0], append(args, "-o", "json", "--timeout", "1m")...)
+		if code != wantCode || !strings.Contains(stdout+stderr, wantText) {
+			t.Fatalf("%s: exit %d, %s%s", line, code, stdout, stderr)
+		}
+		if code == exitDone {
+			printed["keelctl "+args[0]+" "+args[1]] = stdout
+		}
+	}
+	expect(exitUsage, "from 1 to 127", "shard split 1 --at 0")
+	expect(exitDone, "RescalePlan", "shard split 1 --dry-run")
+	expect(exitNotFound, "keelctl shard list", "shard merge 1 2")
+	expect(exitDone, "S2 [8, 128)", "shard split 1 --at 8")
+	expect(exitRefused, "already ended", "operation abort 2")
+	expect(exitRefused, "replication factor", "node remove n3 --yes")
+	expect(exitUsage, "ID=RAFT-ADDR", "node add n4")
+	c.Add("")
+	expect(exitDone, "done", "node add n4=n4:7000")
+	expect(exitUsage, "--to", "shard move 2")
+	expect(exitDone, "from n3 to n4", "shard move 2 --from n3 --to n4")
+	expect(exitDone, "done", "cluster rebalance")
+	expect(exitDone, "is balanced", "cluster rebalance")
+	expect(exitDone, "[0, 128)", "shard merge 2 1")
+	expect(exitDone, "done", "node drain n3")
+	expect(exitRefused, "--undo", "shard move 1 --to n3")
+	expect(exitDone, "again", "node drain n3 --undo")
+	expect(exitUsage, "needs --yes", "node remove n3")
+	expect(exitDone, "done", "node remove n3 --yes")
+	return printed
+}
