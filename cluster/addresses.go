@@ -62,12 +62,15 @@ func (b *addressBook) all() map[base.NodeID]string {
 	return maps.Clone(b.m)
 }
 
-// learn adds addresses, and writes the file if anything is new.
-func (b *addressBook) learn(peers map[base.NodeID]string) error {
+// learn adds and forgets addresses, and writes the file if anything is new.
+func (b *addressBook) learn(peers map[base.NodeID]string, forget ...base.NodeID) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	next := maps.Clone(b.m)
 	maps.Copy(next, peers)
+	for _, node := range forget {
+		delete(next, node)
+	}
 	if maps.Equal(next, b.m) {
 		return nil
 	}
@@ -82,6 +85,9 @@ func (b *addressBook) learn(peers map[base.NodeID]string) error {
 // resolve gives the transport the address of a node: what gossip says now, else
 // the metadata, else the last one known.
 func (n *Node) resolve(id base.NodeID) (string, bool) {
+	if rec := n.recordOf(id); n.Removed() || rec != nil && rec.State == meta.NodeRemoved {
+		return "", false
+	}
 	if n.opts.Gossip != nil {
 		for _, m := range n.opts.Gossip.Members() {
 			if m.Node == id && m.RaftAddr != "" {
@@ -98,7 +104,8 @@ func (n *Node) resolve(id base.NodeID) (string, bool) {
 }
 
 // checkPeer checks who greets against the cluster's record (R4): a disk that is
-// not the one bound to the node's id is refused.
+// not the one bound to the node's id is refused. A member that this node does not know
+// was added later. Where disks can be replaced, the witness tells the old from the new.
 func (n *Node) checkPeer(id transport.Identity) error {
 	v, err := n.metaView()
 	if err != nil {
@@ -109,11 +116,9 @@ func (n *Node) checkPeer(id transport.Identity) error {
 	case id.Cluster == "" && (rec == nil || rec.DiskID == "" || rec.DiskID == id.Disk):
 		return nil // yet to be admitted
 	case id.Cluster == "":
-		return fmt.Errorf("node %s belongs to no cluster and its data directory has disk %s, but it is bound to another, %s; start it with its own --data-dir, or see \"Lost disk\" in docs/operations.md: %w",
-			id.Node, id.Disk, rec.DiskID, base.ErrIdentity)
-	case rec == nil && v.Cluster() != nil:
-		return fmt.Errorf("node %s is not a node of this cluster: %w", id.Node, base.ErrIdentity)
-	case rec != nil && rec.DiskID != "" && rec.DiskID != id.Disk:
+		return fmt.Errorf("node %s belongs to no cluster and its data directory has disk %s, but it is bound to another, %s; start it with its own --data-dir, or, if that is lost, run `keelctl node replace %s`: %w",
+			id.Node, id.Disk, rec.DiskID, id.Node, base.ErrIdentity)
+	case rec != nil && rec.DiskID != "" && rec.DiskID != id.Disk && n.Identity().Version < meta.VersionRescale:
 		return fmt.Errorf("node %s came with disk %s, it is bound to another: %w", id.Node, id.Disk, base.ErrIdentity)
 	case v.Cluster() != nil && v.Cluster().Engine != id.Engine:
 		return fmt.Errorf("node %s runs engine %s, the cluster %s: %w", id.Node, id.Engine, v.Cluster().Engine, base.ErrIdentity)

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/keelstate/keelstate/broadcast"
 	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/ancestry"
 	"github.com/keelstate/keelstate/cluster/internal/system"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/failpoint"
@@ -20,6 +22,17 @@ type admission struct {
 	Cluster base.ClusterID         `json:"cluster,omitempty"`
 	Node    base.NodeID            `json:"node"`
 	Peers   map[base.NodeID]string `json:"peers,omitempty"`
+
+	// Probe asks for a candidate and changes nothing. Object is a key to look for in the store.
+	Probe  bool   `json:"probe,omitempty"`
+	Object string `json:"object,omitempty"`
+
+	// An add or replace names the disk that it means, and what that starts with.
+	Disk             base.DiskID `json:"disk,omitempty"`
+	Binding          uint64      `json:"binding,omitempty"`
+	Version          int         `json:"version,omitempty"`
+	Epoch            uint64      `json:"epoch,omitempty"`
+	SystemGeneration uint64      `json:"systemGeneration,omitempty"`
 }
 
 type admitted struct {
@@ -43,6 +56,9 @@ func (n *Node) serveAdmission(ctx context.Context, from base.NodeID, req []byte)
 		return nil, &base.Error{Cause: base.ErrIdentity, Field: "nodes", Ordinal: -1,
 			Hint: fmt.Sprintf("the node at this address is %s, not %s; correct the list", n.opts.NodeID, a.Node)}
 	}
+	if a.Probe {
+		return json.Marshal(n.describeCandidate(ctx, a.Object))
+	}
 	if a.Init != nil {
 		reply, err := n.Init(ctx, *a.Init)
 		return jsonReply(admitted{Reply: reply}, err)
@@ -63,6 +79,10 @@ func (n *Node) admit(a admission, from base.NodeID) error {
 	n.foundMu.Lock()
 	defer n.foundMu.Unlock()
 	switch have := n.Identity().Cluster; {
+	case a.Disk != "" && a.Disk != n.Identity().Disk:
+		return fmt.Errorf("node %s has another data directory than when the operation started; run keelctl node replace %s: %w", a.Node, a.Node, base.ErrIdentity)
+	case a.Version > n.opts.MaxClusterVersion:
+		return errNewerVersion(a.Version, n.opts.MaxClusterVersion)
 	case have == a.Cluster:
 		return nil
 	case have != "":
@@ -72,7 +92,16 @@ func (n *Node) admit(a admission, from base.NodeID) error {
 	if err := n.addresses.learn(a.Peers); err != nil {
 		return err
 	}
-	if err := n.changeIdentity(func(id *Identity) { id.Cluster, id.SystemGeneration = a.Cluster, 1 }); err != nil {
+	if a.Epoch != 0 { // peers that see this history refuse that of the name's earlier disk
+		if err := n.witness.book.Update(n.ctx, func(r *ancestry.Record) { r.Own.Epoch = a.Epoch }); err != nil {
+			return err
+		}
+	}
+	err := n.changeIdentity(func(id *Identity) {
+		id.Cluster, id.SystemGeneration, id.Binding = a.Cluster, cmp.Or(a.SystemGeneration, 1), a.Binding
+		id.Version, id.History.Epoch = max(id.Version, a.Version), max(id.History.Epoch, a.Epoch)
+	})
+	if err != nil {
 		return err
 	}
 	failpoint.Hit("cluster.found.admitted-here")
@@ -98,7 +127,7 @@ func (n *Node) admitAll(ctx context.Context, s *system.System, v *meta.View, spe
 		if rec := v.Node(m.ID); rec != nil && rec.DiskID != "" {
 			continue
 		}
-		if err := n.admitOne(ctx, s, m, peers); err != nil {
+		if err := n.admitOne(ctx, s, m, admission{Peers: peers}); err != nil {
 			problem = fmt.Sprintf("node %s at %s: %v", m.ID, m.RaftAddr, err)
 			n.logger.Warn("admitting a node", "admitted", string(m.ID), "addr", m.RaftAddr, "error", err)
 		}
@@ -106,13 +135,14 @@ func (n *Node) admitAll(ctx context.Context, s *system.System, v *meta.View, spe
 	return problem
 }
 
-func (n *Node) admitOne(ctx context.Context, s *system.System, m meta.FoundingNode, peers map[base.NodeID]string) error {
+func (n *Node) admitOne(ctx context.Context, s *system.System, m meta.FoundingNode, ask admission) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	id := n.Identity()
 	a := admitted{Disk: id.Disk, Engine: id.Engine, RaftAddr: n.RaftAddr(), GRPCAddr: n.opts.GRPCAddr, HTTPAddr: n.opts.HTTPAddr, Zone: n.opts.Zone}
 	if m.ID != n.opts.NodeID {
-		msg, err := json.Marshal(admission{Cluster: id.Cluster, Node: m.ID, Peers: peers})
+		ask.Cluster, ask.Node = id.Cluster, m.ID
+		msg, err := json.Marshal(ask)
 		if err != nil {
 			return err
 		}

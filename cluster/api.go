@@ -48,6 +48,9 @@ func (n *Node) waitMeta(ctx context.Context, rev base.Revision) (*meta.View, err
 
 // founded returns the system group of a node that belongs to a cluster.
 func (n *Node) founded() (*system.System, error) {
+	if n.Removed() {
+		return nil, n.removedError()
+	}
 	s := n.system.Load()
 	if s == nil {
 		return nil, &base.Error{Cause: base.ErrNotFounded, Ordinal: -1, Hint: "found the cluster with: keelctl cluster init --nodes id=raft-address,..."}
@@ -62,6 +65,8 @@ func (n *Node) replicaOf(g base.GroupID) (*replica, error) {
 	closed := n.mu.closed
 	n.mu.Unlock()
 	switch {
+	case n.Removed():
+		return nil, n.removedError()
 	case closed:
 		return nil, base.ErrShuttingDown
 	case r == nil || r.Raft == nil && r.damage.Load() == nil:

@@ -37,7 +37,7 @@ func (n *Node) leadSystem(s *system.System, v *meta.View) {
 		}
 		warn("founding the cluster", err)
 	}
-	warn("changing the system group's members", s.ReconcileMembers(s.WantedMembers(v), nil))
+	warn("changing the system group's members", s.FollowNodes(ctx, v))
 	warn("ending sessions", n.expireSessions(ctx, s))
 	warn("purging dropped states", n.purgeDropped(ctx, s, v))
 	warn("deleting the claimed checkpoint", n.backup.DeleteClaimed(v))

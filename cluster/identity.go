@@ -35,6 +35,8 @@ type Identity struct {
 	// SystemGeneration is the generation of this node's system-group replica; 0
 	// before the node is a member.
 	SystemGeneration uint64 `json:"systemGeneration,omitempty"`
+	// Binding is that of the node's record when this directory was admitted.
+	Binding uint64 `json:"binding,omitempty"`
 	// RaftLog is the random id that the node's Raft log must also carry: a log
 	// that was lost or exchanged is recognised by it (R3).
 	RaftLog string `json:"raftLog,omitempty"`

@@ -34,6 +34,7 @@ type Node struct {
 	poller    *transport.Poller
 	started   time.Time
 	fatalOnce sync.Once
+	removed   atomic.Bool
 	rename    func(from, to string) error // of the Raft log's files; a seam for tests
 	judged    func()                      // called when a damaged replica's peers were found to be a quorum; a seam for tests
 

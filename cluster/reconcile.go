@@ -37,15 +37,10 @@ func (n *Node) reconcileLoop() {
 
 func (n *Node) reconcile(v *meta.View) {
 	n.followVersion(v)
-	peers := map[base.NodeID]string{}
-	for _, rec := range v.Nodes() {
-		if rec.ID != n.opts.NodeID && rec.RaftAddr != "" {
-			peers[rec.ID] = rec.RaftAddr
-		}
+	if !n.ownsName(v) {
+		return
 	}
-	if err := n.addresses.learn(peers); err != nil {
-		n.logger.Warn("keeping peer addresses", "error", err)
-	}
+	n.followMembers(v)
 	if !founding(v) {
 		n.backup.EndRestore()
 	}
@@ -88,7 +83,7 @@ func (n *Node) reconcileBeside(id base.GroupID) {
 				if err := n.removeLeftover(id); err != nil && n.ctx.Err() == nil {
 					n.logger.Error("removing a replica", "group", id.String(), "error", err)
 				}
-			} else if err == nil && v.Shard(id) != nil {
+			} else if err == nil && v.Shard(id) != nil && n.ownsName(v) {
 				rec := v.Shard(id)
 				changed = n.reconcileShard(rec, rec.On(n.opts.NodeID))
 			}

@@ -8,6 +8,7 @@ import (
 	"github.com/keelstate/keelstate/broadcast"
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster/internal/ancestry"
+	"github.com/keelstate/keelstate/cluster/internal/rescale"
 	"github.com/keelstate/keelstate/cluster/internal/system"
 	"github.com/keelstate/keelstate/internal/base"
 )
@@ -55,10 +56,6 @@ func (n *Node) planRejoin(ctx context.Context, v *meta.View, node base.NodeID) (
 	return shards, nil
 }
 
-// generationGap skips the generations of the system group that the lost directory
-// may have asked for without their reaching the configuration.
-const generationGap = 100
-
 // claimRejoin commits that one boot uses a node's permission to rejoin, so that two
 // copies cannot both become the node. It returns nil if the boot did not get it.
 func (n *Node) claimRejoin(ctx context.Context, node base.NodeID, in introduction) *meta.NodeRejoin {
@@ -73,11 +70,11 @@ func (n *Node) claimRejoin(ctx context.Context, node base.NodeID, in introductio
 	var got meta.NodeRejoin
 	_, err := s.Update(ctx, func(v *meta.View) (broadcast.Txn, error) {
 		return meta.ChangeRejoinTxn(v, node, func(r *meta.NodeRejoin) {
-			if r.Allowed {
+			if r.Allowed && v.Node(node).Binding == in.Binding {
 				_, generation, _ := base.ReplicaID(s.SystemReplica(node)).Split()
 				epoch := max(r.Epoch, in.History.Epoch, n.witness.book.Peer(node).Epoch)
 				*r = meta.NodeRejoin{Boot: in.Claim, Epoch: max(epoch+1, n.wallMs()),
-					SystemGeneration: max(generation, r.SystemGeneration) + generationGap}
+					SystemGeneration: max(generation, r.SystemGeneration) + rescale.GenerationGap}
 			}
 			got = *r
 		})
@@ -118,7 +115,7 @@ func (n *Node) useRejoin(boot string, refusal error) (ancestry.History, error) {
 // withdrawRejoin removes a permission that this node did not need, before a clone
 // can use it.
 func (n *Node) withdrawRejoin(s *system.System, v *meta.View) {
-	if rec := v.Node(n.opts.NodeID); rec == nil || !rec.Rejoin.Allowed {
+	if rec := v.Node(n.opts.NodeID); !n.ownsName(v) || !rec.Rejoin.Allowed {
 		return
 	}
 	_, err := s.Update(n.ctx, func(v *meta.View) (broadcast.Txn, error) {

@@ -95,14 +95,8 @@ func (n *Node) othersAreQuorum(ctx context.Context, v *meta.View, d damageReport
 func (n *Node) votes(ctx context.Context, g base.GroupID, r meta.Replica) bool {
 	ctx, cancel := context.WithTimeout(ctx, 2*n.opts.ElectionTimeout)
 	defer cancel()
-	raw, err := n.transport.Call(ctx, r.Node, methodStatus, nil)
-	var st NodeStatus
-	if err != nil || json.Unmarshal(raw, &st) != nil {
-		return false
-	}
-	return slices.ContainsFunc(st.Groups, func(s GroupStatus) bool {
-		return s.Group == g && s.Replica == r.ReplicaID && s.Voter && s.Damage == "" && s.State != "stopped"
-	})
+	st, err := n.statusOf(ctx, r.Node)
+	return err == nil && st.votes(g, r.ReplicaID)
 }
 
 // replaceReplica gives a damaged replica the next generation, as a learner that
@@ -210,7 +204,7 @@ func (n *Node) serveRejoin(ctx context.Context, from base.NodeID, req []byte) ([
 // started with others.
 func (n *Node) renewOwnRecord(s *system.System, v *meta.View) {
 	rec := v.Node(n.opts.NodeID)
-	if rec == nil || rec.DiskID == "" {
+	if !n.ownsName(v) || rec.DiskID == "" {
 		return
 	}
 	want := meta.Node{ID: rec.ID, DiskID: n.Identity().Disk, RaftAddr: n.RaftAddr(), GRPCAddr: n.opts.GRPCAddr,

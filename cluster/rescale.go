@@ -53,7 +53,8 @@ func (n *Node) Rescale(ctx context.Context, req RescaleRequest) (*RescalePlan, e
 	if len(req.Token) > maxTokenBytes || !utf8.ValidString(req.Token) {
 		return nil, base.Invalid("token", "use at most 64 bytes of UTF-8")
 	}
-	if _, err := s.Sync(ctx); err != nil { // the survey must ask a node that was just added
+	v, err := s.Sync(ctx) // the survey must ask a node that was just added
+	if err != nil {
 		return nil, err
 	}
 	facts, err := n.survey(ctx)
@@ -61,6 +62,9 @@ func (n *Node) Rescale(ctx context.Context, req RescaleRequest) (*RescalePlan, e
 		return nil, err
 	}
 	want := rescale.Intent{Kind: req.Kind, Token: req.Token, Node: req.Node, RaftAddr: req.RaftAddr, From: req.From, Shard: req.Shard, Other: req.Other, At: req.At}
+	if err := n.checkCandidate(ctx, v, facts, &want); err != nil {
+		return nil, err
+	}
 	plan, err := n.startRescale(ctx, facts, want, req.DryRun)
 	if err != nil {
 		return nil, err
@@ -135,6 +139,9 @@ func (n *Node) survey(ctx context.Context) (*rescale.Facts, error) {
 
 // moveFetches is how far the moves of an operation are.
 func (n *Node) moveFetches(ctx context.Context, v *meta.View, op *meta.Rescale) []ShardFetch {
+	if op.Kind == meta.OperationReplace {
+		return n.rebuildFetches(ctx, v, op)
+	}
 	var out []ShardFetch
 	for i, m := range op.Moves {
 		if m.LeaderOnly {

@@ -2,10 +2,9 @@ package cluster
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
-
-	"github.com/hashicorp/raft"
 
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster/internal/rescale"
@@ -15,25 +14,83 @@ import (
 
 // changeNode is the system leader's part in a node's joining or leaving.
 func (n *Node) changeNode(v *meta.View, q rescale.Request) error {
-	ctx, cancel := context.WithTimeout(n.ctx, system.ProposeTimeout)
+	ctx, cancel := context.WithTimeout(n.ctx, n.rescaleTimeout())
 	defer cancel()
-	s, id := n.system.Load(), q.Spec.Node
+	s, rec := n.system.Load(), v.Node(q.Spec.Node)
 	switch q.Verb {
 	case rescale.VerbAdmit:
-		peers := map[base.NodeID]string{}
-		for _, rec := range v.Nodes() {
-			peers[rec.ID] = rec.RaftAddr
-		}
-		return n.admitOne(ctx, s, meta.FoundingNode{ID: id, RaftAddr: q.Spec.RaftAddr}, peers)
+		return n.admitBound(ctx, s, v, rec)
 	case rescale.VerbJoined:
-		if !s.HasMembers(s.WantedMembers(v)) {
-			return fmt.Errorf("node %s is catching up with the system group", id)
+		if err := s.CheckJoined(ctx, v, rec.ID); err != nil {
+			return err
 		}
+		return n.checkRebuilt(ctx, v, rec)
+	}
+	return s.CheckLeft(ctx, rec.ID)
+}
+
+// admitBound admits the data directory that a node's record names.
+func (n *Node) admitBound(ctx context.Context, s *system.System, v *meta.View, rec *meta.Node) error {
+	a := admission{Peers: map[base.NodeID]string{}, Disk: rec.DiskID, Binding: rec.Binding, Version: v.Version(),
+		Epoch: rec.Rejoin.Epoch, SystemGeneration: rec.Rejoin.SystemGeneration}
+	for _, peer := range v.Nodes() {
+		if peer.ID != rec.ID && peer.State != meta.NodeRemoved {
+			a.Peers[peer.ID] = peer.RaftAddr
+		}
+	}
+	node := meta.FoundingNode{ID: rec.ID, RaftAddr: rec.RaftAddr}
+	if n.admitOne(ctx, s, node, a) == nil {
 		return nil
 	}
-	voters, _, err := s.Voters()
-	if slices.ContainsFunc(voters, func(srv raft.Server) bool { return base.NodeID(srv.Address) == id }) {
-		return fmt.Errorf("node %s still votes in the system group", id)
+	return n.admitOne(ctx, s, node, a) // a node that is admitted drops the connection of that call
+}
+
+// checkRebuilt fails until a node is ready and its replicas vote.
+func (n *Node) checkRebuilt(ctx context.Context, v *meta.View, node *meta.Node) error {
+	st, err := n.statusOf(ctx, node.ID)
+	if err != nil {
+		return err
 	}
-	return err
+	for _, rec := range v.Shards() {
+		if r := rec.On(node.ID); r != nil && r.Role == meta.RoleVoter && !st.votes(rec.ID, r.ReplicaID) {
+			return fmt.Errorf("the replica of %s on node %s is catching up", rec.ID, node.ID)
+		}
+	}
+	if !st.Ready {
+		return fmt.Errorf("node %s is not ready: %s", node.ID, st.NotReadyReason)
+	}
+	return nil
+}
+
+// rebuildFetches is how far the replicas of a replaced node are.
+func (n *Node) rebuildFetches(ctx context.Context, v *meta.View, op *meta.Rescale) []ShardFetch {
+	heard := n.askProgress(ctx, v, 0)[op.Node]
+	ctx, cancel := context.WithTimeout(ctx, progressPatience)
+	defer cancel()
+	st, _ := n.statusOf(ctx, op.Node) // a silent node shows no progress
+	var out []ShardFetch
+	for _, m := range op.Moves {
+		f := ShardFetch{Group: m.Shard, Due: int64(m.Bytes)}
+		if rec := v.Shard(m.Shard); rec == nil || rec.On(op.Node) == nil || st.votes(rec.ID, rec.On(op.Node).ReplicaID) {
+			f.Here = f.Due
+		} else if p := heard[m.Shard]; p.Due > 0 {
+			f.Due, f.Here = p.Due, p.Here
+		}
+		out = append(out, f)
+	}
+	return out
+}
+
+func (n *Node) statusOf(ctx context.Context, node base.NodeID) (st NodeStatus, err error) {
+	raw, err := n.transport.Call(ctx, node, methodStatus, nil)
+	if err == nil {
+		err = json.Unmarshal(raw, &st)
+	}
+	return st, err
+}
+
+func (st *NodeStatus) votes(g base.GroupID, replica base.ReplicaID) bool {
+	return slices.ContainsFunc(st.Groups, func(s GroupStatus) bool {
+		return s.Group == g && s.Replica == replica && s.Voter && s.Damage == "" && s.State != "stopped"
+	})
 }

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -32,6 +31,9 @@ func (n *Node) NodeStatus(context.Context) (*NodeStatus, error) {
 		if rec := v.Node(id.Node); rec != nil {
 			st.Node.State = string(rec.State)
 		}
+	}
+	if n.Removed() {
+		st.Node.State = string(meta.NodeRemoved)
 	}
 	if s := n.system.Load(); s != nil {
 		gs := groupStatus(&s.Group)
@@ -132,6 +134,9 @@ func (n *Node) Ready() (bool, string) {
 	n.mu.Lock()
 	draining, closed := n.mu.draining, n.mu.closed
 	n.mu.Unlock()
+	if n.Removed() {
+		return false, whyRemoved(n.opts.NodeID)
+	}
 	if draining || closed {
 		return false, "the node is draining"
 	}
@@ -142,7 +147,7 @@ func (n *Node) Ready() (bool, string) {
 	if err != nil {
 		return false, "the node does not belong to a cluster yet"
 	}
-	if v.Cluster() == nil {
+	if !n.ownsName(v) {
 		return false, n.whyNoMetadata()
 	}
 	if founding(v) && len(v.Shards()) == 0 {
@@ -216,11 +221,7 @@ func (n *Node) Status(ctx context.Context) (*ClusterStatus, error) {
 			defer wg.Done()
 			ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 			defer cancel()
-			var st NodeStatus
-			raw, err := n.transport.Call(ctx, node.ID, methodStatus, nil)
-			if err == nil {
-				err = json.Unmarshal(raw, &st)
-			}
+			st, err := n.statusOf(ctx, node.ID)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
@@ -232,7 +233,7 @@ func (n *Node) Status(ctx context.Context) (*ClusterStatus, error) {
 	}
 	wg.Wait()
 	slices.SortFunc(out.Nodes, func(a, b NodeStatus) int { return strings.Compare(string(a.Node.ID), string(b.Node.ID)) })
-	out.Problems = slices.Concat(problemsOf(out), bootProblems(out), n.rollbackProblems())
+	out.Problems = slices.Concat(problemsOf(out), n.missingSystemVoters(out), bootProblems(out), n.rollbackProblems())
 	return out, nil
 }
 
@@ -298,27 +299,32 @@ func missingVoters(s *ClusterStatus) []string {
 		}
 	}
 	var out []string
-	systemVoters := 0
 	for _, ns := range s.Nodes {
 		for _, g := range ns.Groups {
-			switch {
-			case g.Group == base.SystemGroup && g.Voter:
-				systemVoters++
-			case !g.Voter && g.Damage == "" && shouldVote[g.Replica][g.Group]:
+			if !g.Voter && g.Damage == "" && shouldVote[g.Replica][g.Group] {
 				out = append(out, fmt.Sprintf("replica %s of %s is no voter yet: it is being rebuilt", g.Replica, g.Group))
 			}
 		}
 	}
-	members := 0
-	for _, node := range s.Topology.Nodes {
-		if node.State == string(meta.NodeMember) {
-			members++
+	return out
+}
+
+// missingSystemVoters reports a lack of voters that unreachable nodes do not explain.
+func (n *Node) missingSystemVoters(s *ClusterStatus) []string {
+	v, err := n.metaView()
+	if err != nil {
+		return nil
+	}
+	voters := 0
+	for _, ns := range s.Nodes {
+		if slices.ContainsFunc(ns.Groups, func(g GroupStatus) bool { return g.Group == base.SystemGroup && g.Voter }) {
+			voters++
 		}
 	}
-	if want := min(members-len(s.Unreachable), system.MaxSystemVoters); systemVoters < want {
-		out = append(out, fmt.Sprintf("the system group has %d voters that can be reached, not %d: one is being rebuilt", systemVoters, want))
+	if want := system.VoterCount(v) - len(s.Unreachable); voters < want {
+		return []string{fmt.Sprintf("the system group has %d voters that can be reached, not %d: one is being rebuilt or waits for its vote", voters, want)}
 	}
-	return out
+	return nil
 }
 
 // groupsLive fails for a group of this node that hangs.

@@ -24,6 +24,8 @@ type introduction struct {
 	Versions VersionRange     `json:"versions"`
 	Addr     string           `json:"addr,omitempty"`
 	History  ancestry.History `json:"history"`
+	// Binding is that of the sender's Identity.
+	Binding uint64 `json:"binding,omitempty"`
 	// Seen is what the sender remembers of all other nodes, the receiver included.
 	Seen map[base.NodeID]ancestry.History `json:"seen,omitempty"`
 	// Before is that of the sender's ancestry.Record.
@@ -54,6 +56,8 @@ const (
 	// makes the newcomer stale.
 	nodeInUse    verdict = "in-use"
 	wrongVersion verdict = "version"
+	diskReplaced verdict = "replaced"
+	nodeRemoved  verdict = "removed"
 )
 
 func (v verdict) err(node base.NodeID) error {
@@ -64,6 +68,11 @@ func (v verdict) err(node base.NodeID) error {
 		return fmt.Errorf("node %s: %w", node, ErrStaleDirectory)
 	case wrongVersion:
 		return fmt.Errorf("the build of node %s does not support the cluster version; upgrade it: %w", node, base.ErrIdentity)
+	case diskReplaced:
+		return fmt.Errorf("this data directory of node %s was replaced by another and cannot be used again; start the node on its current directory, "+
+			"or on an empty one and run `keelctl node replace %s`: %w", node, node, base.ErrIdentity)
+	case nodeRemoved:
+		return fmt.Errorf("%s: %w", whyRemoved(node), base.ErrIdentity)
 	case nodeInUse:
 		return fmt.Errorf("another process is still connected as node %s: %w", node, base.ErrUnavailable)
 	}
@@ -98,7 +107,8 @@ func newWitness(n *Node, r ancestry.Record) *witness {
 
 func (w *witness) introduction() introduction {
 	saved := w.book.Saved()
-	return introduction{Versions: w.node.versions(), Addr: w.node.RaftAddr(), History: saved.Own, Seen: w.book.Peers(), Before: saved.Before}
+	return introduction{Versions: w.node.versions(), Addr: w.node.RaftAddr(), History: saved.Own, Seen: w.book.Peers(), Before: saved.Before,
+		Binding: w.node.Identity().Binding}
 }
 
 // parseIntroduction reads a message; nil is that of a build without introductions.
@@ -171,7 +181,11 @@ func (w *witness) Current(node base.NodeID, boot string) bool {
 	if boot == "" {
 		return w.node.clusterVersion() < meta.VersionBootHistory
 	}
-	return w.book.Peer(node).Head().ID == boot
+	seen := w.book.Peer(node)
+	if rec := w.node.recordOf(node); rec != nil && rec.State == meta.NodeRemoved && seen.Epoch <= rec.Rejoin.Epoch {
+		return false // with a higher epoch the name was added again
+	}
+	return seen.Head().ID == boot
 }
 
 // judge decides whether the sender of a message may speak for its node.
@@ -182,7 +196,11 @@ func (w *witness) judge(from base.NodeID, in introduction) verdict {
 	sameProcess := !in.Probe && boot == seen.Head().ID
 	withoutHistory := !in.Probe && boot == ""
 	v := accepted
-	switch {
+	switch rec := w.node.recordOf(from); {
+	case rec != nil && in.Binding < rec.Binding:
+		v = diskReplaced
+	case rec != nil && in.Binding == rec.Binding && rec.State == meta.NodeRemoved:
+		v = nodeRemoved
 	case !in.Versions.has(version), withoutHistory && version >= meta.VersionBootHistory:
 		v = wrongVersion
 	case !sameProcess && !withoutHistory && !in.History.Extends(seen):
@@ -237,6 +255,13 @@ const inUsePings = 10
 // The word of a refused peer counts for nothing: a clone could evict an original.
 func (w *witness) evidence(from base.NodeID, in introduction) error {
 	n := w.node
+	if in.Verdict == diskReplaced {
+		return in.Verdict.err(n.opts.NodeID)
+	}
+	if in.Verdict == nodeRemoved {
+		n.noteRemoved()
+		return nil
+	}
 	if !w.book.Saved().Own.Extends(in.Seen[n.opts.NodeID]) {
 		return n.staleError(fmt.Sprintf("node %s has seen a later state of node %s than %s holds", from, n.opts.NodeID, n.opts.DataDir))
 	}

@@ -23,7 +23,7 @@ func (w *witness) run() {
 	ticker := time.NewTicker(max(minTickInterval, 2*n.opts.CheckInterval))
 	defer ticker.Stop()
 	for failing := false; ; {
-		w.exchange(n.ctx, n.peers(), w.introduction())
+		w.exchange(n.ctx, append(n.peers(), n.strangers()...), w.introduction())
 		select {
 		case <-n.ctx.Done():
 			return

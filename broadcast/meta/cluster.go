@@ -280,7 +280,7 @@ func AdmitNodeTxn(v *View, node Node) (broadcast.Txn, error) {
 	if node.RaftAddr == "" {
 		return broadcast.Txn{}, base.Invalid("raft_addr", "must not be empty")
 	}
-	node.State, node.Rejoin, node.Revision = have.State, have.Rejoin, have.Revision
+	node.State, node.Rejoin, node.Binding, node.Revision = have.State, have.Rejoin, have.Binding, have.Revision
 	if node.State == NodeJoining {
 		node.State = NodeMember
 	}
@@ -292,7 +292,7 @@ func AdmitNodeTxn(v *View, node Node) (broadcast.Txn, error) {
 }
 
 // SetNodeStateTxn changes a node's state: member to draining and back, and any
-// to removed, which is for ever and needs that no shard names the node.
+// to removed, which is final for its disk and needs that no shard names the node.
 func SetNodeStateTxn(v *View, id base.NodeID, state NodeState) (broadcast.Txn, error) {
 	have := v.Node(id)
 	if have == nil {

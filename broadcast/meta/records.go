@@ -36,7 +36,7 @@ const (
 	NodeMember NodeState = "member"
 	// NodeDraining: still a member, gives its shards away.
 	NodeDraining NodeState = "draining"
-	// NodeRemoved: no member any more. The record keeps the id and its disk from
+	// NodeRemoved: no member any more. The record keeps its data directory from
 	// being used again.
 	NodeRemoved NodeState = "removed"
 )
@@ -53,6 +53,9 @@ type Node struct {
 	State    NodeState   `json:"state"`
 	// Rejoin is zero below VersionBootHistory.
 	Rejoin NodeRejoin `json:"rejoin,omitzero"`
+	// Binding grows each time BindDiskTxn gives the name to a data directory. It is 0 for
+	// the directories that the cluster was initialized with.
+	Binding uint64 `json:"binding,omitempty"`
 
 	Revision base.Revision `json:"-"`
 }

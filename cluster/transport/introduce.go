@@ -83,7 +83,7 @@ func (t *Transport) introduce(c *wireConn) error {
 	if err != nil {
 		return err
 	}
-	answer, err := firstCall(ctx, c.nc, c.peer.Node, msg)
+	answer, err := firstCall(ctx, c.nc, c.peer.Node, MethodIntroduce, msg)
 	if err != nil {
 		return err
 	}
@@ -92,10 +92,10 @@ func (t *Transport) introduce(c *wireConn) error {
 	return err
 }
 
-// firstCall calls MethodIntroduce on a connection that has no goroutines yet. The
+// firstCall calls a method on a connection that has no goroutines yet. The
 // answer is nil if the peer does not know the method.
-func firstCall(ctx context.Context, nc net.Conn, node base.NodeID, msg []byte) ([]byte, error) {
-	b := putBytes32(putU64(append(beginFrame(len(msg)+16), MethodIntroduce), 0), msg)
+func firstCall(ctx context.Context, nc net.Conn, node base.NodeID, method uint8, msg []byte) ([]byte, error) {
+	b := putBytes32(putU64(append(beginFrame(len(msg)+16), method), 0), msg)
 	if err := sealFrame(b, frame{typ: typeCall}); err != nil {
 		return nil, err
 	}
@@ -214,5 +214,5 @@ func (t *Transport) Probe(ctx context.Context, node base.NodeID, addr string, ms
 	case restricted:
 		return nil, fmt.Errorf("probing node %s: %w", node, base.ErrNotFounded)
 	}
-	return firstCall(ctx, nc, node, msg)
+	return firstCall(ctx, nc, node, MethodIntroduce, msg)
 }

@@ -165,6 +165,9 @@ func (a *app) operations(ctx context.Context) ([]*keelstatepb.Operation, error) 
 	var resp *keelstatepb.ListOperationsResponse
 	err := a.call(ctx, true, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
 		resp, err = keelstatepb.NewAdminClient(conn).ListOperations(ctx, &keelstatepb.ListOperationsRequest{})
+		if done := a.removal.endedBy(err); done != nil {
+			resp, err = &keelstatepb.ListOperationsResponse{Operations: []*keelstatepb.Operation{done}}, nil
+		}
 		return err
 	})
 	return resp.GetOperations(), err

@@ -16,7 +16,7 @@ func (a *app) nodeRejoin() *cobra.Command {
 lose acknowledged writes. If its current directory is gone, run rejoin and start the node
 again on the copy: it discards the copy's replicas and rebuilds them from the other nodes.
 From then on every other directory of that node is refused. A node that starts on its
-current directory keeps it; to rebuild that node, leave only IDENTITY in the directory.`,
+current directory keeps it; to rebuild that node, empty it and use keelctl node replace.`,
 		Example: "  keelctl node rejoin n2 --dry-run\n  keelctl node rejoin n2 --yes",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			node := args[0]

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"strconv"
 	"time"
@@ -10,8 +11,10 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
 
+	"github.com/keelstate/keelstate/api/apierr"
 	"github.com/keelstate/keelstate/api/keelstatepb"
 	keel "github.com/keelstate/keelstate/client"
+	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/cliout"
 )
 
@@ -76,6 +79,9 @@ func (a *app) rescale(cmd *cobra.Command, req *keelstatepb.RescaleRequest, f res
 		return a.printDone("Rescale", rescaleRecord(req, plan, &keelstatepb.Operation{Phase: phaseDone}))
 	}
 	op := &keelstatepb.Operation{Id: strconv.FormatUint(plan.GetOperation(), 10), Kind: req.GetKind(), Phase: "started"}
+	if req.GetKind() == "node-remove" {
+		a.removal = &removal{node: req.GetNode(), operation: op.GetId()}
+	}
 	if !f.noWait {
 		var err error
 		if op, err = a.awaitOperation(cmd, op, f.wait); err != nil {
@@ -89,6 +95,18 @@ func (a *app) rescale(cmd *cobra.Command, req *keelstatepb.RescaleRequest, f res
 		return &unhealthy{progress(op)}
 	}
 	return stillRunning(op)
+}
+
+type removal struct{ node, operation string }
+
+// endedBy returns the finished operation if err is the answer of the removed node, which
+// may be the only one that keelctl can reach.
+func (r *removal) endedBy(err error) *keelstatepb.Operation {
+	var refusal *base.Error
+	if r == nil || err == nil || !errors.As(apierr.FromError(err), &refusal) || refusal.Field != "removed node "+r.node {
+		return nil
+	}
+	return &keelstatepb.Operation{Id: r.operation, Kind: "node-remove", Phase: phaseDone, Done: true}
 }
 
 // awaitOperation follows an operation that this command has started or changed.

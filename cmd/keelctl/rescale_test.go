@@ -1,6 +1,8 @@
 package main
 
 import (
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -11,11 +13,12 @@ import (
 func rescaleCommands(t *testing.T) map[string]string {
 	t.Helper()
 	c := cluster.New(t, cluster.Options{Nodes: 3})
+	endpoint := c.Endpoints()[0]
 	printed := map[string]string{}
 	expect := func(wantCode int, wantText, line string) {
 		t.Helper()
 		args := strings.Fields(line)
-		code, stdout, stderr := keelctl(c.Endpoints()[0], append(args, "-o", "json", "--timeout", "1m")...)
+		code, stdout, stderr := keelctl(endpoint, append(args, "-o", "json", "--timeout", "1m")...)
 		if code != wantCode || !strings.Contains(stdout+stderr, wantText) {
 			t.Fatalf("%s: exit %d, %s%s", line, code, stdout, stderr)
 		}
@@ -30,8 +33,22 @@ func rescaleCommands(t *testing.T) map[string]string {
 	expect(exitRefused, "already ended", "operation abort 2")
 	expect(exitRefused, "replication factor", "node remove n3 --yes")
 	expect(exitUsage, "ID=RAFT-ADDR", "node add n4")
+	expect(exitRefused, "cannot be reached", "node add n4=n4:7000 --dry-run")
 	c.Add("")
 	expect(exitDone, "done", "node add n4=n4:7000")
+	expect(exitDone, "already a member", "node add n4=n4:7000")
+	blocker := filepath.Join(c.Nodes().Dir(3), "groups") // n4 cannot create replicas
+	if err := os.WriteFile(blocker, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	expect(exitDone, "started", "shard move 2 --to n4 --no-wait")
+	expect(exitDone, "aborted by an operator", "operation abort 4")
+	expect(exitRefused, "is running", "node replace n4 --yes")
+	c.Stop(3)
+	c.Nodes().Wipe(3)
+	c.Start(3)
+	expect(exitUsage, "needs --yes", "node replace n4")
+	expect(exitDone, "done", "node replace n4 --yes")
 	expect(exitUsage, "--to", "shard move 2")
 	expect(exitDone, "from n3 to n4", "shard move 2 --from n3 --to n4")
 	expect(exitDone, "done", "cluster rebalance")
@@ -41,6 +58,7 @@ func rescaleCommands(t *testing.T) map[string]string {
 	expect(exitRefused, "--undo", "shard move 1 --to n3")
 	expect(exitDone, "again", "node drain n3 --undo")
 	expect(exitUsage, "needs --yes", "node remove n3")
+	endpoint = c.Endpoints()[2]
 	expect(exitDone, "done", "node remove n3 --yes")
 	return printed
 }

@@ -46,6 +46,9 @@ func (e *environment) asideFor() time.Duration {
 
 // app holds the global flags of one run.
 type app struct {
+	// removal is the node-remove operation that the command follows, if any.
+	removal *removal
+
 	environment
 	endpoints []string
 	timeout   time.Duration

@@ -63,6 +63,12 @@ func (g *gossiper) refresh(n *cluster.Node) {
 	if running == nil {
 		return
 	}
+	if n.Removed() { // its name may be given to another process
+		if err := g.close(true); err != nil {
+			g.log.Warn("closing gossip", "error", err)
+		}
+		return
+	}
 	m := g.meta(n)
 	if m == g.told {
 		return

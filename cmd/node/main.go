@@ -75,8 +75,7 @@ func run(args, environ []string, stdout, stderr io.Writer) int {
 	var disk diskError
 	if errors.As(err, &disk) {
 		fmt.Fprintf(stderr, "the disk under %s failed; look at the kernel's log and the disk before the node is started again. "+
-			"If its data is gone, put a copy of its IDENTITY file into an empty data directory, run keelctl node rejoin, "+
-			"and start the node (docs/operations.md, Lost disk)\n", disk.dir)
+			"If its data is gone, start the node on an empty data directory and run keelctl node replace (docs/operations.md, Lost disk)\n", disk.dir)
 		return exitFatal
 	}
 	return exitFailed
@@ -93,7 +92,8 @@ Every flag is also a key of the YAML file named by --config and an environment
 variable: --node-id is node-id there and KEELSTATE_NODE_ID here. A flag wins over
 the environment, which wins over the file.
 
-A new node waits until keelctl cluster init makes it part of a cluster.`,
+A new node waits until keelctl cluster init, node add or node replace makes
+it part of a cluster.`,
 		Example: `  keelstate-node --node-id n1 --data-dir /var/lib/keelstate
   keelstate-node --config /etc/keelstate/node.yaml
   keelstate-node dev`,

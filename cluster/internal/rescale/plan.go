@@ -28,6 +28,8 @@ type Intent struct {
 	Birth     base.Birth
 	Disk      base.DiskID
 	Automatic bool
+	// Used is the highest epoch and system generation that Node is known to have had.
+	Used meta.NodeRejoin
 }
 
 // Plan is what an Intent would do.

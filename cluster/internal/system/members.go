@@ -1,6 +1,7 @@
 package system
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -44,23 +45,90 @@ func (s *System) LacksVoters(v *meta.View) string {
 // full copy as learners.
 const MaxSystemVoters = 5
 
-// WantedMembers are the members that the system group should have: every
-// admitted node under its newest generation, the first maxSystemVoters of them
-// (in the order of their ids) as voters.
+// WantedMembers are the members that the system group should have next if all nodes
+// answer: every admitted node under its newest generation.
 func (s *System) WantedMembers(v *meta.View) []raftgroup.Member {
+	return s.wanted(v, func(raft.ServerID) bool { return false })
+}
+
+func (s *System) wanted(v *meta.View, silent func(raft.ServerID) bool) []raftgroup.Member {
 	var out []raftgroup.Member
-	voters := 0
+	var seats []seat
 	for _, rec := range v.Nodes() {
-		if rec.DiskID == "" || rec.State == meta.NodeRemoved {
+		if rec.State != meta.NodeMember && rec.State != meta.NodeDraining {
 			continue
 		}
-		votes := rec.State == meta.NodeMember && voters < MaxSystemVoters
-		if votes {
-			voters++
+		id := s.SystemReplica(rec.ID)
+		if _, generation, _ := base.ReplicaID(id).Split(); rec.Binding != 0 && generation < rec.Rejoin.SystemGeneration {
+			id = raft.ServerID(base.MakeReplicaID(rec.ID, rec.Rejoin.SystemGeneration))
 		}
-		out = append(out, raftgroup.Member{ID: s.SystemReplica(rec.ID), Node: rec.ID, Voter: votes})
+		have := s.serverOn(rec.ID)
+		out = append(out, raftgroup.Member{ID: id, Node: rec.ID})
+		seats = append(seats, seat{node: rec.ID, zone: rec.Zone, votes: have.ID == id && have.Suffrage == raft.Voter,
+			silent: silent(id), draining: rec.State == meta.NodeDraining})
+	}
+	voters := chooseVoters(seats, VoterCount(v))
+	for i := range out {
+		out[i].Voter = voters[out[i].Node]
 	}
 	return out
+}
+
+// wantedNow is WantedMembers given who answers.
+func (s *System) wantedNow(v *meta.View) []raftgroup.Member {
+	polled := s.PollMembers()
+	return s.wanted(v, func(id raft.ServerID) bool { return id != raft.ServerID(s.Replica) && !polled[id].Known })
+}
+
+// serverOn is a node's entry in the newest configuration; without one it has no id and no vote.
+func (s *System) serverOn(node base.NodeID) raft.Server {
+	for _, srv := range s.Raft.GetConfiguration().Configuration().Servers {
+		if base.NodeID(srv.Address) == node {
+			return srv
+		}
+	}
+	return raft.Server{Suffrage: raft.Nonvoter}
+}
+
+// FollowNodes brings the leader's configuration one step nearer to the node records.
+func (s *System) FollowNodes(ctx context.Context, v *meta.View) error {
+	if s.HasMembers(s.WantedMembers(v)) || !s.changingMembers.TryLock() {
+		return nil
+	}
+	defer s.changingMembers.Unlock()
+	v, err := s.Sync(ctx) // an older view could give a vote back to a node that has left
+	if err != nil {
+		return err
+	}
+	return s.ReconcileMembers(s.wantedNow(v), nil)
+}
+
+// CheckJoined fails until the committed configuration has a node as it should be.
+func (s *System) CheckJoined(ctx context.Context, v *meta.View, node base.NodeID) error {
+	if err := s.FollowNodes(ctx, v); err != nil {
+		return err
+	}
+	have := s.serverOn(node)
+	if !slices.Contains(s.wantedNow(v), raftgroup.Member{ID: have.ID, Node: node, Voter: have.Suffrage == raft.Voter}) {
+		return fmt.Errorf("node %s is catching up with the system group", node)
+	}
+	return s.awaitCommitted(ctx)
+}
+
+// CheckLeft fails until the committed configuration gives a draining node no vote.
+func (s *System) CheckLeft(ctx context.Context, node base.NodeID) error {
+	s.changingMembers.Lock() // a promotion that was decided before the drain ends first
+	votes := s.serverOn(node).Suffrage == raft.Voter
+	s.changingMembers.Unlock()
+	if votes {
+		return fmt.Errorf("node %s keeps its vote in the system group until other nodes can take over", node)
+	}
+	return s.awaitCommitted(ctx)
+}
+
+// awaitCommitted waits for every earlier entry. It fails on a deposed leader.
+func (s *System) awaitCommitted(ctx context.Context) error {
+	return s.AwaitIn(ctx, s.Raft.Barrier(raftgroup.EnqueueTimeout))
 }
 
 // SystemReplica is the newest known replica id of a node in the system group:

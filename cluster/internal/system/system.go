@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -41,6 +42,8 @@ type System struct {
 	// remembers as applied: a lock that is held while the disk works.
 	noting chan struct{}
 	noted  base.Revision
+	// changingMembers is held from reading the node records to changing the configuration.
+	changingMembers sync.Mutex
 }
 
 // appliedKey is where the system group's part of the Raft log keeps the index of
