@@ -18,6 +18,7 @@
 #     rollback    1 GB, with what the nodes have kept and from the store
 #     restore     1 GB into new clusters, beside cp
 #     catchup     a replica of a shard of 1 GB is rebuilt under writes
+#   rescale  splits, merges, moves, a drain and growth under writes; only when named
 #
 # Results are printed and kept in .bench/: results.jsonl, engine.txt, log.txt.
 #
@@ -267,7 +268,7 @@ run_checkpoints() {
 parts=("$@")
 [ "${#parts[@]}" -gt 0 ] || parts=(engine log writes reads ttl ttldisk broadcast resume restart checkpoints)
 for p in "${parts[@]}"; do
-    case $p in engine | log | writes | reads | baseline | ttl | ttldisk | broadcast | resume | restart | checkpoints | checkpoint | modes | rollback | restore | catchup) ;; *) usage ;; esac
+    case $p in engine | log | writes | reads | baseline | ttl | ttldisk | broadcast | resume | restart | checkpoints | checkpoint | modes | rollback | restore | catchup | rescale) ;; *) usage ;; esac
 done
 
 needs_nodes=""
@@ -289,6 +290,7 @@ say "bench: ${parts[*]}; at most $limit s, and $checkpoint_limit s for checkpoin
 for p in "${parts[@]}"; do
     case $p in
     checkpoints) run_checkpoints checkpoint,modes,rollback,restore,catchup ;;
+    rescale) run_checkpoints ranges,moves,nodes,overwritten ;;
     checkpoint | modes | rollback | restore | catchup) run_checkpoints "$p" ;;
     *) "run_$p" ;;
     esac

@@ -53,6 +53,11 @@ var checkpointParts = map[string]func(*checkpointOptions, context.Context) error
 	"rollback":   (*checkpointOptions).measureRollback,
 	"restore":    (*checkpointOptions).measureRestore,
 	"catchup":    (*checkpointOptions).measureCatchUp,
+
+	"ranges":      (*checkpointOptions).measureRanges,
+	"moves":       (*checkpointOptions).measureMoves,
+	"nodes":       (*checkpointOptions).measureNodes,
+	"overwritten": (*checkpointOptions).measureOverwritten,
 }
 
 func checkpointsCommand() *cobra.Command {
