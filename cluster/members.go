@@ -32,8 +32,13 @@ func (r *replica) followRecord(ctx context.Context) (reply rescale.Reply, err er
 		return reply, err
 	}
 	want := raftgroup.MembersOf(rec)
-	if r.startSettling(); !r.settled() && r.LacksMember(want) { // it would get the old range
-		return reply, fmt.Errorf("%s is cleaning up after a split or merge: %w", r.ID, base.ErrNotReady)
+	if r.LacksMember(want) {
+		if r.startSettling(); !r.settled() { // it would get the old range
+			return reply, fmt.Errorf("%s is cleaning up after a split or merge: %w", r.ID, base.ErrNotReady)
+		}
+		if err := r.readyForLearner(ctx, rec); err != nil {
+			return reply, err
+		}
 	}
 	commit, polled := r.Raft.CommitIndex(), r.PollMembers()
 	if err := r.ReconcileMembers(want, polled); err != nil {

@@ -257,6 +257,7 @@ func (r *replica) check(v *meta.View) {
 		r.hashedAt.Clear()
 		r.machine.ReleaseMarks()
 	}
+	r.replaceBloatedSnapshot()
 	r.checkExpiry()
 	r.load.sample(r.machine.Header(), time.Now())
 	r.checkReshaping(v)
@@ -314,13 +315,7 @@ func (r *replica) snapshotIfLarge() error {
 	if r.Log.Bytes() < r.node.opts.LogMaxBytes || !grown || !r.snapping.CompareAndSwap(false, true) {
 		return nil
 	}
-	r.Spawn(func() {
-		defer r.snapping.Store(false)
-		if _, err := r.takeSnapshot(r.Ctx, r.node.opts.LogKeepBytes); err != nil && r.Ctx.Err() == nil {
-			r.Logger.Warn("taking a snapshot", "error", err)
-		}
-		r.keptBytes.Store(r.Log.Bytes())
-	})
+	r.Spawn(r.snapshotAndRelease)
 	return nil
 }
 
@@ -479,7 +474,7 @@ func (r *replica) balance(rec *meta.Shard, polled map[raft.ServerID]transport.Te
 		return
 	}
 	a, ok := polled[raft.ServerID(to.ReplicaID)]
-	if !ok || a.LastIndex+1000 < last {
+	if !ok || a.LastIndex+1000 < last || r.sendsSnapshot(polled) || r.LacksMember(raftgroup.MembersOf(rec)) {
 		r.balanceSince = time.Time{}
 		return
 	}
@@ -488,17 +483,11 @@ func (r *replica) balance(rec *meta.Shard, polled map[raft.ServerID]transport.Te
 		r.balanceSince = time.Now()
 	case time.Since(r.balanceSince) >= r.node.opts.BalanceDelay:
 		r.balanceSince = time.Time{}
-		ctx, cancel := context.WithTimeout(r.Ctx, r.node.opts.ElectionTimeout)
-		_, err := r.node.transport.Call(ctx, to.Node, methodHello, nil)
-		cancel()
-		if err != nil { // it drains, or cannot be reached: not now
-			return
-		}
-		if st, err := r.node.groupStatusOf(to.Node, r.ID); err != nil || st.DamageFound {
+		if !r.fitToLead(to.Node) {
 			return
 		}
 		r.Logger.Info("handing over to the preferred leader", "to", string(to.Node))
-		ctx, cancel = context.WithTimeout(r.Ctx, raftgroup.ConfigTimeout)
+		ctx, cancel := context.WithTimeout(r.Ctx, raftgroup.ConfigTimeout)
 		defer cancel()
 		if err := r.TransferTo(ctx, to.Node); err != nil {
 			r.Logger.Warn("handing over", "error", err)

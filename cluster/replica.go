@@ -75,6 +75,10 @@ type replica struct {
 	load      loadMeter
 	// openedEpoch is the epoch that the store had when the replica started.
 	openedEpoch base.Epoch
+	// snapshotFor is the newest generation for which this leader has taken a snapshot.
+	snapshotFor atomic.Uint64
+	// sizesComparedAt belongs to replaceBloatedSnapshot.
+	sizesComparedAt time.Time
 	// lastStore is the highest number that NextStore has given.
 	lastStore atomic.Uint64
 }
@@ -92,7 +96,7 @@ func (n *Node) openReplica(rec *meta.Shard, self meta.Replica) (_ *replica, err 
 		ticking: make(chan struct{}, 1), Group: raftgroup.Group{ID: rec.ID, Replica: self.ReplicaID},
 		rng: keygroup.Range{Lo: keygroup.Group(rec.Lo), Hi: keygroup.Group(rec.Hi)},
 		dir: filepath.Join(n.shardDir(rec.ID), fmt.Sprintf("%d", self.Generation))}
-	r.backup = n.backup.NewShard(r, backup.ShardOptions{Group: &r.Group, Dir: r.dir, Birth: r.birth, Range: r.rng, Snapping: &r.snapping, KeptBytes: &r.keptBytes})
+	r.backup = n.backup.NewShard(r, backup.ShardOptions{Group: &r.Group, Dir: r.dir, Birth: r.birth, Snapping: &r.snapping, KeptBytes: &r.keptBytes})
 	existed := n.Identity().Replicas[rec.ID] >= self.Generation
 	if why := r.lost(rec.ID, existed); why != "" {
 		return r, r.markDamaged(rec.ID, self.ReplicaID, why)

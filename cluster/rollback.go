@@ -116,7 +116,7 @@ func (n *Node) PlanRollback(ctx context.Context, number uint64) (*RollbackInfo, 
 	}
 	info := &RollbackInfo{Checkpoint: number, Incarnation: v.Cluster().Incarnation + 1, Lacked: v.LackedPositions(number)}
 	for _, rec := range v.Shards() {
-		bytes := v.CheckpointShard(number, rec.ID).Report.FullBytes
+		bytes := v.RollbackBytes(number, rec)
 		info.Shards = append(info.Shards, n.rollbackShard(rec, &meta.RollbackShard{Bytes: bytes, State: meta.RollbackShardServing}))
 	}
 	return info, nil

@@ -125,7 +125,7 @@ func TestSplitAndMergeKeepEveryState(t *testing.T) {
 					for j := range min(len(got.Entries), len(want.Entries)) {
 						got.Entries[j].Version = want.Entries[j].Version // each shard counts for itself
 					}
-					if fmt.Sprint(got.Found, got.Value, got.Elements, got.Entries) != fmt.Sprint(want.Found, want.Value, want.Elements, want.Entries) {
+					if fmt.Sprint(got.Found, string(got.Value), got.Elements, got.Entries) != fmt.Sprint(want.Found, string(want.Value), want.Elements, want.Entries) {
 						t.Fatalf("%s, %s of %s is %+v, want %+v", when, d.Name, key, got, want)
 					}
 				}

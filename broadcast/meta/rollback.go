@@ -165,7 +165,7 @@ func (v *View) RollbackShards(operation uint64) []*RollbackShard {
 
 // CheckRollback says why the cluster cannot be rolled back to a checkpoint now:
 // base.ErrNotFound if it is not kept, base.ErrConflict if it has not completed,
-// if something else is under way, or if the shard map is another one by now. A
+// if something else is under way, or, below VersionRescale, if the shard map differs. A
 // checkpoint that waits for participants is nothing that is under way: no shard has
 // had a part in it.
 func CheckRollback(v *View, number uint64) error {
@@ -204,6 +204,9 @@ func sameMap(v *View, k *Checkpoint) error {
 	if len(shards) > MaxRollbackShards {
 		return conflict("shards", fmt.Sprintf("at most %d can be rolled back", MaxRollbackShards))
 	}
+	if v.Version() >= VersionRescale { // replicas assemble their ranges
+		return nil
+	}
 	if len(shards) != k.Shards || v.Cluster().KeyGroups != k.KeyGroups {
 		return other(fmt.Sprintf("checkpoint %d has %d shards of %d key groups, the cluster has %d of %d", k.Number, k.Shards, k.KeyGroups, len(shards), v.Cluster().KeyGroups))
 	}
@@ -214,6 +217,16 @@ func sameMap(v *View, k *Checkpoint) error {
 		}
 	}
 	return nil
+}
+
+// RollbackBytes is the size of the shards of a completed checkpoint that had key groups of s.
+func (v *View) RollbackBytes(number uint64, s *Shard) (bytes int64) {
+	for _, then := range v.CheckpointShards(number) {
+		if then.Report != nil && then.Lo < s.Hi && s.Lo < then.Hi {
+			bytes += then.Report.FullBytes
+		}
+	}
+	return bytes
 }
 
 // RollbackStart is what a rollback is to be like.
@@ -282,7 +295,7 @@ func StartRollbackTxn(v *View, nowMs uint64, want RollbackStart) (broadcast.Txn,
 	for _, s := range v.Shards() {
 		b.expect(idKey(kindShard, uint64(s.ID)), s.Revision)
 		b.replace(kindRollbackShard, idsKey(kindRollbackShard, op.ID, uint64(s.ID)), 0, RollbackShard{
-			Operation: op.ID, Group: s.ID, Epoch: s.Epoch + 1, Bytes: v.CheckpointShard(number, s.ID).Report.FullBytes,
+			Operation: op.ID, Group: s.ID, Epoch: s.Epoch + 1, Bytes: v.RollbackBytes(number, s),
 			State: RollbackShardServing, UpdatedMs: op.CreatedMs,
 		})
 	}

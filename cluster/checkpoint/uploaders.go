@@ -48,7 +48,7 @@ func Uploaders(in *Input) map[base.GroupID]base.NodeID {
 }
 
 func holds(s *meta.Shard, n base.NodeID) bool {
-	return slices.ContainsFunc(s.Replicas, func(r meta.Replica) bool { return r.Node == n })
+	return slices.ContainsFunc(s.Replicas, func(r meta.Replica) bool { return r.Node == n && r.Role == meta.RoleVoter })
 }
 
 // choose takes the best replica of a shard: the first difference counts.

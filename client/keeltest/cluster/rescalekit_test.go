@@ -36,13 +36,7 @@ type rescaling struct {
 
 func newRescaling(t *testing.T, o cluster.Options) *rescaling {
 	r := &rescaling{Cluster: cluster.New(t, o), t: t, stopped: make(chan struct{})}
-	r.client = r.Client()
-	ks := r.client.Keyspace("rescale", keel.String.Type())
-	var err error
-	r.list, err = keel.DeclareList(t.Context(), ks, "list", keel.Int64)
-	r.must(err)
-	r.sum, err = keel.DeclareReducing(t.Context(), ks, "sum", "sum", keel.Int64)
-	r.must(err)
+	r.reconnect()
 	go func() {
 		defer close(r.stopped)
 		for !r.stopping.Load() {

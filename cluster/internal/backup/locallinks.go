@@ -228,7 +228,7 @@ func (r *Shard) prepareFromLinks(ctx context.Context, op *meta.Rollback, cut *me
 	if err != nil {
 		return nil, err
 	}
-	if m.Group != r.ID || m.Birth != r.birth || m.Range != r.rng || m.Engine != r.node.opts.Driver.Name() ||
+	if m.Group != r.ID || m.Birth != r.birth || m.Range != r.machine.Header().Range || m.Engine != r.node.opts.Driver.Name() ||
 		m.Index != cut.Index || m.Term != cut.Term || m.Sequence != cut.Sequence || m.ClockMs != cut.ClockMs {
 		return nil, fmt.Errorf("what is kept here is of index %d of term %d, the checkpoint is of %d of %d", m.Index, m.Term, cut.Index, cut.Term)
 	}

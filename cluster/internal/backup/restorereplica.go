@@ -225,14 +225,14 @@ func (r *Shard) buildSeed(ctx context.Context, operation uint64, rec *meta.Shard
 	if err := datadir.MakeDirs(r.node.opts.DataDir, r.seedDir()); err != nil {
 		return err
 	}
-	fetched, err := r.fetchSources(ctx, operation, c, SourcesOf(c, r.rng))
+	fetched, err := r.fetchSources(ctx, r.seedDir(), operation, c, SourcesOf(c, RangeOf(rec)))
 	if err != nil {
 		return err
 	}
 	failpoint.Hit("cluster.restore.fetched")
-	stores, err := r.openSources(ctx, fetched)
+	stores, err := r.openSources(ctx, r.seedDir(), fetched)
 	if err == nil {
-		err = raftfsm.Assemble(ctx, stores[0], stores[1:], raftfsm.Seed{Group: r.ID, Birth: rec.Birth, Range: r.rng, Epoch: rec.Epoch,
+		err = raftfsm.Assemble(ctx, stores[0], stores[1:], raftfsm.Seed{Group: r.ID, Birth: rec.Birth, Range: RangeOf(rec), Epoch: rec.Epoch,
 			Incarnation: spec.Restore.Incarnation, Index: rec.Seed.Index, Term: rec.Seed.Term, Sequence: floor, States: statesOf(c)})
 	}
 	for _, s := range stores[min(1, len(stores)):] {
@@ -265,7 +265,7 @@ type fetchedSource struct {
 
 // fetchSources brings the files of the sources here; what an earlier attempt has
 // brought is taken.
-func (r *Shard) fetchSources(ctx context.Context, operation uint64, c *snapshot.Checkpoint, sources []*snapshot.Shard) ([]fetchedSource, error) {
+func (r *Shard) fetchSources(ctx context.Context, work string, operation uint64, c *snapshot.Checkpoint, sources []*snapshot.Shard) ([]fetchedSource, error) {
 	out := make([]fetchedSource, len(sources))
 	keep := map[string]bool{}
 	for i, s := range sources {
@@ -275,9 +275,9 @@ func (r *Shard) fetchSources(ctx context.Context, operation uint64, c *snapshot.
 		}
 		name := fmt.Sprintf("%x", s.ManifestSHA256)
 		keep[name] = true
-		out[i] = fetchedSource{manifest: m, dir: filepath.Join(r.seedDir(), name)}
+		out[i] = fetchedSource{manifest: m, dir: filepath.Join(work, name)}
 	}
-	if err := datadir.RemoveExcept(r.seedDir(), r.node.host.Remove, func(name string) bool { return keep[name] }); err != nil {
+	if err := datadir.RemoveExcept(work, r.node.host.Remove, func(name string) bool { return keep[name] }); err != nil {
 		return nil, fmt.Errorf("removing what an earlier restore left: %w", err)
 	}
 	var due int64
@@ -299,10 +299,10 @@ func (r *Shard) fetchSources(ctx context.Context, operation uint64, c *snapshot.
 // openSources opens copies of the sources, each as the shard was at the barrier. If
 // it fails the stores that it returns
 // are open as well.
-func (r *Shard) openSources(ctx context.Context, sources []fetchedSource) ([]engine.Store, error) {
+func (r *Shard) openSources(ctx context.Context, work string, sources []fetchedSource) ([]engine.Store, error) {
 	var stores []engine.Store
 	for i, f := range sources {
-		dir := filepath.Join(r.seedDir(), fmt.Sprintf("source-%d", i))
+		dir := filepath.Join(work, fmt.Sprintf("source-%d", i))
 		if err := snapshot.Link(dir, f.dir, f.manifest); err != nil {
 			return stores, err
 		}

@@ -219,7 +219,12 @@ func (r *Shard) prepareRollback(ctx context.Context, cluster base.ClusterID, op 
 	if err := datadir.MakeDirs(r.node.opts.DataDir, dir); err != nil {
 		return err
 	}
-	if cut != nil && cut.Report != nil {
+	h, err := r.currentHeader()
+	if err != nil {
+		return err
+	}
+	sameRange := cut != nil && cut.Lo == int(h.Range.Lo) && cut.Hi == int(h.Range.Hi)
+	if sameRange && cut.Report != nil {
 		m, err := r.prepareFromLinks(ctx, op, cut.Report)
 		if err == nil && m != nil {
 			err = r.markPrepared(dir, m)
@@ -236,6 +241,9 @@ func (r *Shard) prepareRollback(ctx context.Context, cluster base.ClusterID, op 
 	}
 	if r.node.opts.Objects == nil {
 		return ErrNoObjectStore()
+	}
+	if !sameRange {
+		return r.prepareFromOthers(ctx, cluster, op, h)
 	}
 	m, err := r.checkpointManifest(ctx, cluster, op)
 	if err != nil {
@@ -279,13 +287,18 @@ func (r *Shard) markPrepared(dir string, m *snapshot.Manifest) error {
 	return datadir.WriteFileDurably(filepath.Join(dir, preparedManifest), raw)
 }
 
-// checkpointManifest reads from the object store what the shard had.
-func (r *Shard) checkpointManifest(ctx context.Context, cluster base.ClusterID, op *meta.Rollback) (*snapshot.Manifest, error) {
+func (r *Shard) readCheckpoint(ctx context.Context, cluster base.ClusterID, op *meta.Rollback) (*snapshot.Checkpoint, error) {
 	key := snapshot.MetadataKey(cluster, op.Checkpoint)
 	if op.Savepoint {
 		key = snapshot.SavepointKey(cluster, op.Checkpoint)
 	}
 	c, _, err := snapshot.ReadCheckpoint(ctx, r.node.opts.Objects, key, op.MetadataSHA256)
+	return c, err
+}
+
+// checkpointManifest reads from the object store what the shard had.
+func (r *Shard) checkpointManifest(ctx context.Context, cluster base.ClusterID, op *meta.Rollback) (*snapshot.Manifest, error) {
+	c, err := r.readCheckpoint(ctx, cluster, op)
 	if err != nil {
 		return nil, err
 	}
@@ -297,7 +310,7 @@ func (r *Shard) checkpointManifest(ctx context.Context, cluster base.ClusterID, 
 	if err != nil {
 		return nil, err
 	}
-	if m.Birth != r.birth || m.Range != r.rng || m.Engine != r.node.opts.Driver.Name() {
+	if m.Birth != r.birth || m.Range != r.machine.Header().Range || m.Engine != r.node.opts.Driver.Name() {
 		return nil, fmt.Errorf("checkpoint %d has shard %s with birth %x, range %s and engine %s: %w", op.Checkpoint, r.ID, uint64(m.Birth), m.Range, m.Engine, base.ErrIdentity)
 	}
 	return m, nil

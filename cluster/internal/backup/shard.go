@@ -11,7 +11,6 @@ import (
 
 	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
 	"github.com/keelstate/keelstate/internal/base"
-	"github.com/keelstate/keelstate/keygroup"
 	"github.com/keelstate/keelstate/raftfsm"
 	"github.com/keelstate/keelstate/snapshot"
 )
@@ -57,7 +56,6 @@ type ShardOptions struct {
 	Group *raftgroup.Group
 	Dir   string
 	Birth base.Birth
-	Range keygroup.Range
 	// Snapping is set while a Raft snapshot is taken, and KeptBytes is the size of the
 	// log after the last one. The replica takes snapshots too, so both are shared.
 	Snapping  *atomic.Bool
@@ -71,7 +69,6 @@ type Shard struct {
 	host      Replica
 	dir       string
 	birth     base.Birth
-	rng       keygroup.Range
 	snapping  *atomic.Bool
 	keptBytes *atomic.Uint64
 
@@ -103,7 +100,7 @@ type Shard struct {
 
 // NewShard returns the Shard of a replica that is being opened.
 func (n *Manager) NewShard(host Replica, o ShardOptions) *Shard {
-	return &Shard{Group: o.Group, node: n, host: host, dir: o.Dir, birth: o.Birth, rng: o.Range,
+	return &Shard{Group: o.Group, node: n, host: host, dir: o.Dir, birth: o.Birth,
 		snapping: o.Snapping, keptBytes: o.KeptBytes, passing: make(chan struct{}, 1)}
 }
 

@@ -6,6 +6,8 @@ import (
 	"io"
 	"slices"
 
+	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/transport"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/snapshot"
 )
@@ -59,22 +61,26 @@ func (r *Shard) storedFiles(m *snapshot.Manifest, peer snapshot.Source) *storedF
 	return s
 }
 
-// FetchFiles brings the files of a leader's snapshot here: from the leader, or with
-// RebuildFromStore from the object store as far as that has them. Where one does not
+// FetchFiles brings the files of a leader's snapshot here: from the leader, or, for
+// a move and with RebuildFromStore, from the object store as far as that has them. Where one does not
 // do, the other is tried; what has come stays.
 func (r *Shard) FetchFiles(ctx context.Context, m *snapshot.Manifest, peer snapshot.Source, dir string, o snapshot.FetchOptions) error {
 	leader := countedSource{peer, r.metrics.FetchedFrom(fromPeer)}
 	key := fetchKey{group: r.ID}
 	defer r.node.fetches.remove(func(k fetchKey) bool { return k == key })
 	fetch := func(src snapshot.Source) error {
-		o.Progress = r.node.fetches.begin(key, m.Bytes(), r.metrics).note
+		progress := r.node.fetches.begin(key, m.Bytes(), r.metrics)
+		o.Progress = func(n int64, fetched bool) {
+			progress.note(n, fetched)
+			transport.ReportProgress(ctx, int(n)) // or the leader gives up on a fetch from the store
+		}
 		return snapshot.Fetch(ctx, src, m, dir, o)
 	}
 	stored := r.storedFiles(m, leader)
 	if stored == nil {
 		return fetch(leader)
 	}
-	if r.node.opts.RebuildFromStore {
+	if r.node.opts.RebuildFromStore || r.movesIn() {
 		err := fetch(stored)
 		if err == nil || ctx.Err() != nil {
 			return err
@@ -90,4 +96,14 @@ func (r *Shard) FetchFiles(ctx context.Context, m *snapshot.Manifest, peer snaps
 	}
 	r.Logger.Warn("fetching a snapshot from the leader; going on from the object store", "error", err)
 	return fetch(stored)
+}
+
+// movesIn reports whether the replica is the target of a move.
+func (r *Shard) movesIn() bool {
+	v, err := r.node.metaView()
+	if err != nil || v.Shard(r.ID) == nil {
+		return false
+	}
+	self := v.Shard(r.ID).On(r.node.opts.NodeID)
+	return self != nil && self.Role == meta.RoleLearner
 }

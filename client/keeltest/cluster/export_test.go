@@ -1,0 +1,7 @@
+package cluster
+
+// For the tests of package cluster_test.
+var (
+	Checkpoint = checkpoint
+	RollBack   = rollBack
+)
