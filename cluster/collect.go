@@ -83,6 +83,7 @@ func b2f(b bool) float64 {
 
 // Describe implements prometheus.Collector.
 func (c *collector) Describe(ch chan<- *prometheus.Desc) {
+	describeAccelerations(ch)
 	for _, g := range groupGauges {
 		ch <- g.desc
 	}
@@ -138,6 +139,7 @@ func (r *replica) collect(ch chan<- prometheus.Metric) {
 	ch <- prometheus.MustNewConstMetric(scrubbedDesc, prometheus.GaugeValue, float64(r.scrubs.at.Load())/1e9, label)
 	if store, release, err := r.machine.Store(); err == nil {
 		stats := store.Stats()
+		collectAccelerations(ch, store, label)
 		release()
 		for _, g := range storeGauges {
 			ch <- prometheus.MustNewConstMetric(g.desc, prometheus.GaugeValue, g.value(&stats), label)

@@ -3,6 +3,7 @@ package engine
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"github.com/keelstate/keelstate/internal/base"
 )
@@ -59,6 +60,9 @@ func (b *Batch) Len() int { return b.count }
 
 // Bytes is the packed buffer, valid until the next change of the batch.
 func (b *Batch) Bytes() []byte { return b.buf }
+
+// Grow makes room for more operations whose keys and values have size bytes in all.
+func (b *Batch) Grow(ops, size int) { b.buf = slices.Grow(b.buf, ops*opHeader+size) }
 
 // Reset empties the batch and keeps its memory.
 func (b *Batch) Reset() { b.buf, b.count = b.buf[:0], 0 }

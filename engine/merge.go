@@ -125,9 +125,12 @@ func (a *folded) combine(k MergeKind, p []byte, w [3]uint64) {
 }
 
 func (a *folded) encode(k MergeKind) []byte {
+	return a.encodeInto(make([]byte, 0, HeaderLen+len(a.payload)), k)
+}
+
+func (a *folded) encodeInto(dst []byte, k MergeKind) []byte {
 	n := payloadLen(k)
-	out := make([]byte, 0, HeaderLen+max(n, len(a.payload)))
-	out = AppendHeader(out, a.header)
+	out := AppendHeader(dst[:0], a.header)
 	if n < 0 {
 		return append(out, a.payload...)
 	}

@@ -179,9 +179,10 @@ type arena struct {
 }
 
 const (
+	arenaFirst   = 1 << 10
 	arenaChunk   = 64 << 10
 	arenaLargest = 8 << 10 // larger values are allocated on their own
-	arenaCells   = 128
+	arenaCells   = 16
 )
 
 // clone copies b; the copy is never nil.
@@ -190,7 +191,8 @@ func (a *arena) clone(b []byte) []byte {
 		return clone(b)
 	}
 	if len(b) > cap(a.bytes)-len(a.bytes) || a.bytes == nil {
-		a.bytes = make([]byte, 0, arenaChunk)
+		// Chunks start small, because most batches are.
+		a.bytes = make([]byte, 0, min(arenaChunk, max(arenaFirst, len(b), 2*cap(a.bytes))))
 	}
 	n := len(a.bytes)
 	a.bytes = append(a.bytes, b...)

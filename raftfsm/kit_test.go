@@ -11,6 +11,7 @@ import (
 	"github.com/keelstate/keelstate/engine/mem"
 	"github.com/keelstate/keelstate/engine/rocks"
 	"github.com/keelstate/keelstate/engine/state"
+	"github.com/keelstate/keelstate/internal/accel"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/keygroup"
 	"github.com/keelstate/keelstate/raftfsm"
@@ -160,7 +161,7 @@ func newDriver(t testing.TB, name string) engine.Driver {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { d.Close() })
-	return d
+	return accel.NewDriver(d, 64<<20)
 }
 
 func emptyReplica(t testing.TB, d engine.Driver, opts raftfsm.Options) *replica {

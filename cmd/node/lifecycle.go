@@ -22,6 +22,7 @@ import (
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/engine/mem"
 	"github.com/keelstate/keelstate/engine/rocks"
+	"github.com/keelstate/keelstate/internal/accel"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/objectstore"
 )
@@ -147,7 +148,7 @@ func newDriver(c *config) (engine.Driver, error) {
 		return nil, fmt.Errorf("starting the storage engine: %w", err)
 	}
 	debug.SetMemoryLimit(c.memory - share)
-	return d, nil
+	return accel.NewDriver(d, c.memory/16), nil // the state cache is part of Go's half
 }
 
 // boundLog sets the bounds of the logs in the proportions of the cluster's

@@ -155,6 +155,7 @@ func mayImport() map[string][]string {
 		"jepsen/wire":                  {"internal/base", "api", "keygroup"},
 		"cmd/keelstate-jepsen":         {"internal/base", "internal/buildinfo", "internal/cliout", "jepsen", "client", "cmd/keelstate-jepsen"},
 		"internal/nonkeyed":            {"internal/base", "internal/nonkeyed", "broadcast", "keygroup"},
+		"internal/accel":               {"internal/base", "engine"},
 		"internal/ttl":                 {"internal/base"},
 		"internal/cliout":              {},
 		"internal/ci":                  {"internal/ci"},

@@ -16,6 +16,7 @@ import (
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/engine/mem"
 	"github.com/keelstate/keelstate/engine/rocks"
+	"github.com/keelstate/keelstate/internal/accel"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/memnet"
 )
@@ -146,7 +147,11 @@ func (c *Cluster) TryStart(i int) error {
 
 func newDriver(name string) (engine.Driver, error) {
 	if name == "rocks" {
-		return rocks.NewDriver(rocks.Options{MemoryBytes: 64 << 20})
+		d, err := rocks.NewDriver(rocks.Options{MemoryBytes: 64 << 20})
+		if err != nil {
+			return nil, err
+		}
+		return accel.NewDriver(d, 8<<20), nil
 	}
 	return mem.NewDriver(), nil
 }

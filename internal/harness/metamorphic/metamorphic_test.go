@@ -16,6 +16,7 @@ import (
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/engine/mem"
 	"github.com/keelstate/keelstate/engine/rocks"
+	"github.com/keelstate/keelstate/internal/accel"
 	"github.com/keelstate/keelstate/internal/harness/metamorphic"
 	"github.com/keelstate/keelstate/raftfsm"
 )
@@ -120,6 +121,9 @@ func check(t *rapid.T, d engine.Driver, dir string) {
 
 func drawVariant(t *rapid.T, d engine.Driver) metamorphic.Variant {
 	v := metamorphic.Variant{Driver: d}
+	if budget := rapid.SampledFrom([]int64{1 << 20, 16 << 10, 4 << 10, 0}).Draw(t, "state cache"); budget > 0 {
+		v.Driver = accel.NewDriver(d, budget)
+	}
 	v.Options.MaxBatchOps = rapid.SampledFrom([]int{0, 1, 7}).Draw(t, "batch operations")
 	v.Options.MaxBatchBytes = rapid.SampledFrom([]int{0, 1, 500}).Draw(t, "batch bytes")
 	for range rapid.IntRange(1, 6).Draw(t, "stages") {

@@ -1,0 +1,153 @@
+package accel
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"syscall"
+
+	"github.com/keelstate/keelstate/engine"
+	"github.com/keelstate/keelstate/internal/base"
+)
+
+// deferredWriter is implemented by engines whose Write waits on a full disk (WB5).
+type deferredWriter interface {
+	WhenWritable(do func() error) error
+	TryWrite(b *engine.Batch) error
+}
+
+// neverWaits is the deferredWriter of all other engines.
+type neverWaits struct{ engine.Store }
+
+func (neverWaits) WhenWritable(do func() error) error { return do() }
+func (w neverWaits) TryWrite(b *engine.Batch) error   { return w.Write(b) }
+
+// Store is an engine.Store with a write-back cache.
+type Store struct {
+	driver   *Driver
+	below    engine.Store
+	writer   deferredWriter
+	families atomic.Pointer[families]
+	pending  atomic.Pointer[epoch] // nil if the engine has everything
+	closed   atomic.Bool
+
+	writing sync.Mutex
+	bypass  bypass
+	// broken is the error of a write-back that may have been applied. A second attempt
+	// could count merge operands twice.
+	broken error
+
+	hits, misses, writtenThrough, writeBacks atomic.Uint64
+}
+
+func newStore(d *Driver, below engine.Store) *Store {
+	s := &Store{driver: d, below: below, writer: neverWaits{below}}
+	if w, ok := below.(deferredWriter); ok {
+		s.writer = w
+	}
+	s.families.Store(&families{})
+	s.loadFamilies()
+	return s
+}
+
+// Write implements engine.Store.
+func (s *Store) Write(b *engine.Batch) error {
+	if b.Len() == 0 {
+		return s.below.Write(b)
+	}
+	cached := false
+	err := s.writer.WhenWritable(func() (err error) {
+		s.writing.Lock()
+		defer s.writing.Unlock()
+		if cached, err = s.cache(b); cached || err != nil {
+			return err
+		}
+		return s.writeBackLocked()
+	})
+	if cached || err != nil {
+		return err
+	}
+	s.writtenThrough.Add(uint64(b.Len()))
+	return s.below.Write(b)
+}
+
+// cache adds b to the pending epoch, or returns false if b must be written through.
+func (s *Store) cache(b *engine.Batch) (bool, error) {
+	share, size, fs := s.driver.share(), int64(len(b.Bytes())), *s.families.Load()
+	if e := s.pending.Load(); e != nil && (e.bytes >= share || s.broken != nil) {
+		if err := s.writeBackLocked(); err != nil {
+			return false, err
+		}
+	}
+	reserved := size + int64(b.Len())*entryOverhead
+	if size > share || s.bypass.skip(b.Len()) || !fs.accept(b) || !s.driver.reserve(reserved) {
+		return false, nil
+	}
+	e := s.pending.Load()
+	if e == nil {
+		view, err := s.below.NewView()
+		if err != nil {
+			s.driver.used.Add(-reserved)
+			return false, err
+		}
+		e = &epoch{driver: s.driver, base: view, refs: 1, tables: map[engine.FamilyID]*table{}}
+		s.pending.Store(e)
+	}
+	keys := e.keys
+	s.driver.used.Add(e.add(b, fs) - reserved)
+	s.misses.Add(uint64(e.keys - keys))
+	s.hits.Add(uint64(b.Len() - (e.keys - keys)))
+	return true, nil
+}
+
+// WriteBack hands the pending epoch to the engine. It may run beside the writer.
+func (s *Store) WriteBack() error {
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	return s.writeBackLocked()
+}
+
+func (s *Store) writeBackLocked() error {
+	e := s.pending.Load()
+	if e == nil || s.broken != nil {
+		return s.broken
+	}
+	if err := s.writer.TryWrite(e.pack()); err != nil {
+		err = fmt.Errorf("writing the state cache back: %w", err)
+		if !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, base.ErrReopen) {
+			s.broken = err
+		}
+		return err
+	}
+	s.pending.Store(nil)
+	s.writeBacks.Add(1)
+	s.bypass.observe(e.ops, e.ops-e.keys)
+	e.release()
+	return nil
+}
+
+// Close implements engine.Store. The pending epoch is lost like an unflushed memtable.
+func (s *Store) Close() error {
+	if s.closed.Swap(true) {
+		return s.below.Close()
+	}
+	// The epoch stays pending until the engine is closed, so that no concurrent call
+	// succeeds without it. If it has readers, the engine reports their open view.
+	if e := s.pending.Load(); e != nil {
+		e.mu.Lock()
+		unread := e.refs == 1
+		e.mu.Unlock()
+		if unread {
+			e.base.Close()
+		}
+	}
+	err := s.below.Close()
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	if e := s.pending.Swap(nil); e != nil {
+		e.release()
+	}
+	s.driver.stores.Add(-1)
+	return err
+}
