@@ -88,6 +88,7 @@ func (o *Options) ensureDefaults() {
 	if o.Network == nil {
 		o.Network = TCP{}
 	}
+	o.Network = withFailpoint(o.Network)
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
