@@ -25,6 +25,7 @@ type merging struct {
 	operation uint64
 	epoch     base.Epoch
 	cancel    context.CancelFunc
+	flushing  preparation
 }
 
 func (r *replica) frozenDir(epoch base.Epoch, attempt uint64) string {
@@ -50,7 +51,7 @@ func (r *replica) unite(ctx context.Context, operation uint64, spec meta.Rescale
 	if m == nil || m.operation != operation {
 		r.endMerging(m)
 		running, cancel := context.WithCancel(r.Ctx)
-		m = &merging{handover.NewMerger(r.stores(), r.machine, right.machine), operation, spec.Epoch, cancel}
+		m = &merging{Merger: handover.NewMerger(r.stores(), r.machine, right.machine), operation: operation, epoch: spec.Epoch, cancel: cancel}
 		if !r.reshaping.merging.CompareAndSwap(nil, m) {
 			cancel()
 			return false, nil
@@ -62,11 +63,13 @@ func (r *replica) unite(ctx context.Context, operation uint64, spec meta.Rescale
 	case <-ctx.Done():
 		return false, nil
 	}
-	if err := m.Flush(); err != nil {
-		r.endMerging(m)
-		return false, err
-	}
-	return true, right.Flush()
+	return r.prepare(ctx, &m.flushing, operation, func() error {
+		if err := m.Flush(); err != nil {
+			r.endMerging(m)
+			return err
+		}
+		return right.Flush()
+	})
 }
 
 // mayUnite requires that both local replicas have the ranges that the operation merges. A

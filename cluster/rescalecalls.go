@@ -21,6 +21,14 @@ import (
 // rescaleTimeout bounds one request, and so how long a silent node keeps a shard frozen.
 func (n *Node) rescaleTimeout() time.Duration { return max(4*n.opts.ElectionTimeout, 2*time.Second) }
 
+// timeoutOf gives each new attempt to freeze a shard more time, or slow disks could never merge.
+func (n *Node) timeoutOf(q rescale.Request) time.Duration {
+	if q.Verb == rescale.VerbFreeze || q.Verb == rescale.VerbExport {
+		return n.rescaleTimeout() << min(q.Thaws, 4)
+	}
+	return n.rescaleTimeout()
+}
+
 func (n *Node) askAll(v *meta.View, requests []rescale.Request) []rescale.Reply {
 	replies := make([]rescale.Reply, len(requests))
 	var wg sync.WaitGroup
@@ -58,7 +66,7 @@ func (n *Node) askLeader(rec *meta.Shard, q rescale.Request) rescale.Reply {
 }
 
 func (n *Node) askNode(node base.NodeID, q rescale.Request) (reply rescale.Reply) {
-	ctx, cancel := context.WithTimeout(n.ctx, n.rescaleTimeout())
+	ctx, cancel := context.WithTimeout(n.ctx, n.timeoutOf(q))
 	defer cancel()
 	msg, err := json.Marshal(q)
 	if err == nil {
@@ -76,7 +84,7 @@ func (n *Node) serveRescale(ctx context.Context, _ base.NodeID, msg []byte) ([]b
 	if err := json.Unmarshal(msg, &q); err != nil {
 		return nil, base.Invalid("request", err.Error())
 	}
-	timeout := n.rescaleTimeout()
+	timeout := n.timeoutOf(q)
 	if q.Verb == rescale.VerbWarm || q.Verb == rescale.VerbUnite || q.Verb == rescale.VerbReach {
 		timeout /= 2 // these have an answer when their time is up
 	}

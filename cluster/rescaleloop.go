@@ -53,21 +53,23 @@ func (n *Node) rescaleLoop() {
 }
 
 func (n *Node) driveRescale(id uint64) {
-	pause, phase := firstRescalePause, ""
+	pause, phase, thaws := firstRescalePause, "", uint(0)
 	for s, v := n.systemLeader(); s != nil; s, v = n.systemLeader() {
 		op := v.Rescale(id)
 		if op == nil {
 			return
 		}
 		if op.Phase != phase {
-			phase = op.Phase
+			if phase = op.Phase; phase == meta.PhaseThaw {
+				thaws++
+			}
 			n.logger.Info("an operation has reached a phase", "operation", id, "kind", op.Kind, "phase", phase, "detail", op.Error)
 		}
 		s.SpreadCommit()
 		if op.Finished() {
 			return
 		}
-		waiting, err := n.stepRescale(s, v, op)
+		waiting, err := n.stepRescale(s, v, op, thaws)
 		if err != nil && n.ctx.Err() == nil {
 			n.logger.Warn("a step of an operation failed; it is tried again", "operation", id, "phase", phase, "error", err)
 		}
@@ -83,9 +85,13 @@ func (n *Node) driveRescale(id uint64) {
 	}
 }
 
-func (n *Node) stepRescale(s *system.System, v *meta.View, op *meta.Rescale) (waiting bool, err error) {
+func (n *Node) stepRescale(s *system.System, v *meta.View, op *meta.Rescale, thaws uint) (waiting bool, err error) {
 	failpoint.Hit("cluster.rescale.before-step")
-	replies := n.askAll(v, rescale.Requests(v, op))
+	requests := rescale.Requests(v, op)
+	for i := range requests {
+		requests[i].Thaws = thaws
+	}
+	replies := n.askAll(v, requests)
 	failpoint.Hit("cluster.rescale.before-decide")
 	ctx, cancel := context.WithTimeout(n.ctx, system.ProposeTimeout)
 	defer cancel()

@@ -20,13 +20,40 @@ import (
 // What splits and merges share on a replica, and the clean-up after them.
 
 type reshaping struct {
-	warming atomic.Bool
-	// warmed is the last operation for which the files were hashed.
-	warmed  atomic.Uint64
+	warming preparation
 	merging atomic.Pointer[merging]
 	// settled is the epoch for which settleRange has succeeded.
 	settled  atomic.Uint64
 	settling atomic.Bool
+}
+
+// preparation is work that shortens the pause of an operation. It may outlast a request.
+type preparation struct {
+	running atomic.Bool
+	// doneFor is the last operation for which it has succeeded.
+	doneFor atomic.Uint64
+}
+
+// prepare starts the work unless it is running, and waits for it until ctx ends. It reports
+// whether the work has succeeded once for the operation.
+func (r *replica) prepare(ctx context.Context, p *preparation, operation uint64, work func() error) (bool, error) {
+	if p.running.CompareAndSwap(false, true) {
+		done := make(chan error, 1)
+		r.Spawn(func() {
+			err := work()
+			if err == nil {
+				p.doneFor.Store(operation)
+			}
+			p.running.Store(false)
+			done <- err
+		})
+		select {
+		case err := <-done:
+			return err == nil, err
+		case <-ctx.Done():
+		}
+	}
+	return p.doneFor.Load() == operation, nil
 }
 
 func (r *replica) stores() handover.Stores {

@@ -29,27 +29,12 @@ func (n *Node) splitDir(child base.GroupID) string { return filepath.Join(n.shar
 // warm flushes and hashes the files, so that the split has only the newest writes left to
 // flush and hash. It reports whether that has succeeded once for the operation.
 func (r *replica) warm(ctx context.Context, operation uint64) (bool, error) {
-	w := &r.reshaping
-	if w.warming.CompareAndSwap(false, true) {
-		done := make(chan error, 1)
-		r.Spawn(func() {
-			err := r.hashFiles()
-			if err == nil {
-				err = r.hashFiles() // what was written during the first round
-			}
-			if err == nil {
-				w.warmed.Store(operation)
-			}
-			w.warming.Store(false)
-			done <- err
-		})
-		select {
-		case err := <-done:
-			return err == nil, err
-		case <-ctx.Done():
+	return r.prepare(ctx, &r.reshaping.warming, operation, func() error {
+		if err := r.hashFiles(); err != nil {
+			return err
 		}
-	}
-	return w.warmed.Load() == operation, nil
+		return r.hashFiles() // what was written during the first round
+	})
 }
 
 func (r *replica) hashFiles() error {

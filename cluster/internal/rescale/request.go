@@ -55,6 +55,8 @@ type Request struct {
 	Spec      meta.RescaleSpec `json:"spec"`
 	// End is where the range of Spec.Right ends (VerbAbsorb).
 	End int `json:"end,omitempty"`
+	// Thaws counts the earlier attempts of a merge. Each doubles the time for a freeze.
+	Thaws uint `json:"thaws,omitempty"`
 }
 
 // Reply is the answer to a Request.
