@@ -31,6 +31,8 @@ type client struct {
 	// of others.
 	incarnation base.Incarnation
 	epochs      []base.Epoch
+	// topology replaces epochs once a rescale has made a route stale.
+	topology atomic.Pointer[cluster.Topology]
 }
 
 // Errors of a client's connection to a node.
@@ -95,6 +97,7 @@ func (c *client) pick(shard base.GroupID) int {
 
 // learn takes what an error says about the leader.
 func (c *client) learn(shard base.GroupID, asked int, err error) {
+	c.reroute(err)
 	var e *base.Error
 	next := c.w.intN(c.w.cfg.Nodes)
 	if errors.As(err, &e) && e.LeaderHint != "" {
@@ -137,7 +140,11 @@ func (c *client) again(ctx context.Context, shard base.GroupID, read bool, f fun
 }
 
 func (c *client) route(shard base.GroupID) cluster.Route {
-	return cluster.Route{Group: shard, Epoch: c.epochs[shard-1], Incarnation: c.incarnation, MetadataRevision: base.Revision(c.w.revision.Load())}
+	s := cluster.ShardInfo{ID: shard, Epoch: c.epochs[shard-1]}
+	if t := c.topology.Load(); t != nil {
+		s = c.w.shardIn(t, shard)
+	}
+	return cluster.Route{Group: s.ID, Epoch: s.Epoch, Incarnation: c.incarnation, MetadataRevision: base.Revision(c.w.revision.Load())}
 }
 
 // read reads from one instant of one shard.

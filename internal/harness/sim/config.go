@@ -51,6 +51,8 @@ type Config struct {
 	// takes the cluster back to one after each round. LocalLinks and Changelog are
 	// options of the nodes.
 	Rollbacks, LocalLinks, Changelog bool
+	// Rescales changes the shard map during the faults.
+	Rescales bool
 }
 
 // A Kind is what a run is like.
@@ -76,6 +78,8 @@ func Draw(kind Kind, seed uint64, simulated time.Duration) (Config, error) {
 		return week(seed, simulated), nil
 	case Squalls:
 		return squall(seed, simulated), nil
+	case Rescales:
+		return rescaling(seed, simulated), nil
 	case Rollbacks:
 		return rolling(seed, simulated), nil
 	}

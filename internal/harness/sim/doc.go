@@ -51,4 +51,6 @@
 //	     (Config.Rollbacks; each incarnation is also judged by itself.)
 //	SM9  After a rollback no request of the old incarnation is taken, and replicas
 //	     agree. A checkpoint that is retained in the end can be read, whole.
+//	SM10 After healing every rescale operation ends, no node runs a shard that is not
+//	     in the map, and no shard serves another's keys or an old epoch.
 package sim

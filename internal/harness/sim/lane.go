@@ -219,6 +219,9 @@ func (l *lane) round(open []*numberedRequest) bool {
 		if l.c.w.hosts[i].life.Load() != life || l.c.w.chance(l.c.w.cfg.LostReplies) {
 			err = errLost
 		}
+		if k == 0 && l.c.w.cfg.Rescales && base.SentinelOf(err) == base.ErrSessionOrder {
+			l.c.w.lapse("session %d of %s lost its acknowledged request %d", l.session, l.shard, r.number-1)
+		}
 		l.c.learn(l.shard, i, err)
 		if !l.answered(r, err, open[k:]) {
 			well = false

@@ -159,7 +159,7 @@ func (n *nemesis) isolate() (string, func()) {
 
 // leader is a node that leads a random group, the system group too; -1 if none.
 func (n *nemesis) leader() (int, base.GroupID) {
-	g := base.GroupID(n.rng.IntN(n.cfg.Shards + 1))
+	g := n.owner(base.GroupID(n.rng.IntN(n.cfg.Shards + 1)))
 	for i := range n.hosts {
 		if node := n.c.Get(i); node != nil && node.Leads(g) {
 			return i, g
@@ -438,7 +438,7 @@ func (n *nemesis) clockDrift() (string, func()) {
 
 func (n *nemesis) transfer() (string, func()) {
 	from, to := n.host(), n.host()
-	g := base.GroupID(1 + n.rng.IntN(n.cfg.Shards))
+	g := n.owner(base.GroupID(1 + n.rng.IntN(n.cfg.Shards)))
 	node := n.c.Get(from)
 	if node == nil {
 		return "", nil
@@ -454,7 +454,7 @@ func (n *nemesis) snapshot() (string, func()) {
 	if node == nil {
 		return "", nil
 	}
-	g := base.GroupID(1 + n.rng.IntN(n.cfg.Shards))
+	g := n.owner(base.GroupID(1 + n.rng.IntN(n.cfg.Shards)))
 	return fmt.Sprintf("%s: %s", g, n.order(5*time.Second, func(ctx context.Context) (string, error) {
 		index, _, err := node.SnapshotShard(ctx, g)
 		return fmt.Sprint(index), err

@@ -36,6 +36,8 @@ type Report struct {
 	Late      int    // orders of an operator that outlasted their time
 	Dir       string // where the trace and the history are
 	Rollbacks int    // of the cluster, to a checkpoint
+	// Operations counts the rescale operations by kind and last phase.
+	Operations map[string]int
 
 	histories []judged
 }
@@ -67,9 +69,9 @@ func (r *Report) String() string {
 	for _, n := range r.Faults {
 		total += n
 	}
-	return fmt.Sprintf("sim seed=%d nodes=%d shards=%d hours=%.2f speedup=%.0f of-a-core=%.0f ops=%d heals=%d faults=%d (%s) late-orders=%d verdict=%s",
+	return fmt.Sprintf("sim seed=%d nodes=%d shards=%d hours=%.2f speedup=%.0f of-a-core=%.0f ops=%d heals=%d faults=%d (%s) rescales=(%s) late-orders=%d verdict=%s",
 		r.Config.Seed, r.Config.Nodes, r.Config.Shards, r.Simulated.Hours(), r.Simulated.Seconds()/max(r.Wall.Seconds(), 1e-3), r.Simulated.Seconds()/max(r.CPU.Seconds(), 1e-3), r.Ops, r.Rounds, total,
-		sortedCounts(r.Faults), r.Late, r.Verdict())
+		sortedCounts(r.Faults), sortedCounts(r.Operations), r.Late, r.Verdict())
 }
 
 // Run simulates one cluster in a bubble of its own. Trace and history are in
@@ -220,12 +222,14 @@ func simulate(t *testing.T, r *Report, tr *trace) {
 	w.begin(r.Dir)
 	n := newNemesis(w)
 	for time.Since(w.start) < r.Config.Time {
+		stop := w.operate()
 		for end := time.Now().Add(r.Config.Round); time.Now().Before(end) && len(w.findings) == 0; {
 			n.step()
 		}
+		stop()
 		n.heal()
 		r.Rounds++
-		if !w.alive(r) || len(w.findings) > 0 { // what has failed need not go on
+		if !w.rescaled(r) || !w.alive(r) || len(w.findings) > 0 { // what has failed need not go on
 			break
 		}
 		n.lost = n.lost && !w.whole()
@@ -365,7 +369,7 @@ func (w *world) replicaHashes(ctx context.Context, g base.GroupID) ([]cluster.Re
 			continue
 		}
 		var hs []cluster.ReplicaHash
-		if hs, err = n.HashShard(ctx, g); err == nil {
+		if hs, err = n.HashShard(ctx, w.owner(g)); err == nil {
 			return hs, nil
 		}
 	}

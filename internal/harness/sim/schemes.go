@@ -13,7 +13,7 @@ import (
 
 // shardLeader is a node that leads a random shard; -1 if none.
 func (n *nemesis) shardLeader() (int, base.GroupID) {
-	g := base.GroupID(1 + n.rng.IntN(n.cfg.Shards))
+	g := n.owner(base.GroupID(1 + n.rng.IntN(n.cfg.Shards)))
 	for i := range n.hosts {
 		if node := n.c.Get(i); node != nil && n.up(i) && node.Leads(g) {
 			return i, g
@@ -148,7 +148,7 @@ func (c *Config) serviceLimit() time.Duration {
 // hungLeader makes the disk of a leader hang, and asks for service meanwhile. It
 // is for a cluster that is well in all else.
 func (n *nemesis) hungLeader() (string, func()) {
-	if n.inForce > 0 || n.rolling || !n.everyoneVotes() {
+	if n.inForce > 0 || n.rolling || n.cfg.Rescales || !n.everyoneVotes() {
 		return "", nil
 	}
 	c := newClient(n.world, false)

@@ -15,7 +15,7 @@ import (
 var (
 	seedsFlag = flag.String("sim.seeds", "5,16", "the seeds to run: numbers and ranges, as 1,5,10-20")
 	hoursFlag = flag.Float64("sim.hours", 0.1, "the simulated hours of each seed")
-	kindFlag  = flag.String("sim.kind", string(Mixed), "what the runs are like: storms, days, mixed (of both), weeks, squalls or rollbacks")
+	kindFlag  = flag.String("sim.kind", string(Mixed), "what the runs are like: storms, days, mixed (of both), weeks, squalls, rollbacks or rescales")
 	outFlag   = flag.String("sim.out", "", "where failed runs leave trace and history; default a new directory of the system's for temporary files")
 	lookFlag  = flag.Duration("sim.look", -1, "how often the terms and leaders of all replicas are looked at; 0 is at starts and crashes only, less is as the kind has it")
 	keepFlag  = flag.Bool("sim.keep", false, "keep trace and history of runs that pass, too")

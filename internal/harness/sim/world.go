@@ -231,7 +231,7 @@ func (w *world) leaders() string {
 	for g := base.GroupID(0); int(g) <= w.cfg.Shards; g++ {
 		who := "-"
 		for i := range w.hosts {
-			if n := w.c.Get(i); n != nil && n.Leads(g) {
+			if n := w.c.Get(i); n != nil && n.Leads(w.owner(g)) {
 				who += name(i)
 			}
 		}
