@@ -22,8 +22,10 @@ import (
 // An address is a hint: the handshake proves who answers.
 type addressBook struct {
 	path string
-	mu   sync.Mutex
-	m    map[base.NodeID]string
+	// alone says that the file was read and lists nobody: all peers were removed.
+	alone bool
+	mu    sync.Mutex
+	m     map[base.NodeID]string
 }
 
 type peersFile struct {
@@ -44,7 +46,7 @@ func (b *addressBook) open(dir string) error {
 	var f peersFile
 	// A file that cannot be read costs only hints: gossip brings them again.
 	if json.Unmarshal(raw, &f) == nil && f.Version == 1 && f.Peers != nil {
-		b.m = f.Peers
+		b.m, b.alone = f.Peers, len(f.Peers) == 0
 	}
 	return nil
 }

@@ -154,7 +154,7 @@ func (n *Node) probeAll(claim string, timeout time.Duration) (map[base.NodeID]in
 // refuseTruncated stops a node without peers whose log was cut: nobody could rebuild
 // it, so the log stays where it is and the operator decides.
 func (n *Node) refuseTruncated(err error) error {
-	if !errors.Is(err, raftlog.ErrTruncated) || n.Identity().Cluster == "" || len(n.peers())+len(n.witness.book.Peers()) > 0 {
+	if !errors.Is(err, raftlog.ErrTruncated) || n.Identity().Cluster == "" || !n.addresses.alone && len(n.peers())+len(n.witness.book.Peers()) > 0 {
 		return nil
 	}
 	return fmt.Errorf("%w; this node has no peer to rebuild it from: put the complete log back, restore a checkpoint, "+

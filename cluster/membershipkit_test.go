@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"strings"
@@ -34,6 +35,7 @@ func (m *members) noError(err error) {
 
 func (m *members) begin(req cluster.RescaleRequest) (id uint64) {
 	m.t.Helper()
+	req.Token = rand.Text()
 	m.Eventually(req.Kind+" starts", func() error {
 		plan, err := m.Node(m.via).Rescale(m.ctx(), req)
 		if err == nil {
@@ -64,14 +66,8 @@ func (m *members) change(kind string, i int) {
 func (m *members) refuses(req cluster.RescaleRequest, text string) {
 	m.t.Helper()
 	for _, req.DryRun = range []bool{true, false} {
-		m.Eventually("it is refused with "+text, func() error {
+		m.kit.refuses(text, func() error {
 			_, err := m.Node(m.via).Rescale(m.ctx(), req)
-			if err == nil {
-				m.t.Fatalf("%+v was accepted", req)
-			}
-			if strings.Contains(err.Error(), text) {
-				return nil
-			}
 			return err
 		})
 	}

@@ -2,6 +2,9 @@ package cluster_test
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/keelstate/keelstate/broadcast/meta"
@@ -53,6 +56,23 @@ func TestB27RemovedNodeDisturbsNobody(t *testing.T) {
 	m.awaitOperation(m.begin(cluster.RescaleRequest{Kind: meta.OperationAdd, Node: "n5", RaftAddr: "n3:7000"}), meta.PhaseDone, "")
 	m.awaitStatus("")
 	m.wantSum(1)
+}
+
+func TestLastNodeDoesNotWaitForRemovedPeersToRebuildIt(t *testing.T) {
+	k := newCopyKit(t, 1)
+	m := &members{k, 0}
+	m.change(meta.OperationAdd, m.Add(""))
+	m.change(meta.OperationRemove, 1)
+	eventually(t, "its address is forgotten", func() bool {
+		raw, err := os.ReadFile(filepath.Join(k.Dir(0), "PEERS"))
+		return err == nil && !strings.Contains(string(raw), "n2")
+	})
+	k.mustWrite(k.put("k", "acknowledged"))
+	k.Stop(0)
+	k.cutLog(0, beforeTheWrite)
+	if err := k.TryStart(0); err == nil || !strings.Contains(err.Error(), "accept-data-loss") {
+		t.Fatalf("the start on a truncated log: %v", err)
+	}
 }
 
 // B27 too.

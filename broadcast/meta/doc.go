@@ -33,7 +33,7 @@
 //	     the living instead.
 //	ME4  A keyspace's key type and a state's kind, types, function and codec never
 //	     change under one id.
-//	ME5  A node's disk, once bound, never changes under its id; no two nodes have
+//	ME5  A node's disk, once bound, changes only by BindDiskTxn; no two nodes have
 //	     the same disk.
 //	ME6  The ranges of the shards tile [0, M) from the moment they are placed.
 //	ME7  At most one checkpoint runs. While one runs, nothing leaves the registry

@@ -1,11 +1,13 @@
 package main
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/keelstate/keelstate/api/apierr"
 	"github.com/keelstate/keelstate/client/keeltest/cluster"
 )
 
@@ -60,5 +62,15 @@ func rescaleCommands(t *testing.T) map[string]string {
 	expect(exitUsage, "needs --yes", "node remove n3")
 	endpoint = c.Endpoints()[2]
 	expect(exitDone, "done", "node remove n3 --yes")
+	c.Nodes().Eventually("the removed node's own answer ends the command", func() error {
+		_, err := c.Nodes().Node(2).Operations(t.Context())
+		if err != nil {
+			err = apierr.ToStatus(err).Err()
+		}
+		if !(&removal{node: "n3"}).endedBy(err).GetDone() || (&removal{node: "n2"}).endedBy(err) != nil {
+			return errors.Join(errors.New("it does not"), err)
+		}
+		return nil
+	})
 	return printed
 }

@@ -53,6 +53,9 @@ func drainedAsLost(v *meta.View, node base.NodeID) bool {
 // Needs reports whether an operation cannot continue without a node. If the node is lost,
 // the operation must be aborted so that its shards can be repaired.
 func Needs(v *meta.View, op *meta.Rescale, node base.NodeID) bool {
+	if op.Phase == meta.PhaseJoin {
+		return op.Node == node
+	}
 	if op.Moving {
 		return op.Moves[op.Next].To == node
 	}
