@@ -157,11 +157,9 @@ func (n *Node) serveLeaders(_ context.Context, from base.NodeID, req []byte) ([]
 
 // leaderHint is the best guess of who leads a group.
 func (n *Node) leaderHint(g base.GroupID) base.NodeID {
-	for _, own := range n.groups() {
-		if own.ID == g {
-			if l := own.LeaderNode(); l != "" {
-				return l
-			}
+	if own := n.groupForPoll(g); own != nil {
+		if l := own.LeaderNode(); l != "" {
+			return l
 		}
 	}
 	return n.leaders.get(g)

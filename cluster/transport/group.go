@@ -6,6 +6,7 @@ import (
 	"io"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -46,6 +47,12 @@ type GroupOptions struct {
 	// SnapshotRefused is told why a replica elsewhere did not take the snapshot that
 	// this one, a leader, had sent; it must not block. Nil: nobody is.
 	SnapshotRefused func(err error)
+	// Beat is the interval at which a node with many groups sends heartbeats. 0: at once.
+	Beat time.Duration
+	// AwaitDurable waits until the local log is durable up to an index, or cancel is closed.
+	// A follower's success reaches raft only after that. Nil: entries are durable before
+	// they are sent.
+	AwaitDurable func(index uint64, cancel <-chan struct{}) error
 }
 
 // SnapshotMeta describes a snapshot that a leader sends.
@@ -317,6 +324,7 @@ func (g *Group) SetHeartbeatHandler(func(raft.RPC)) {}
 // AppendEntries implements raft.Transport.
 func (g *Group) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if isHeartbeat(args) {
+		g.awaitBeat()
 		return g.small(target, typeAppend, putAppend(beginFrame(128), id, args), args, func(b []byte) error {
 			return decodeAppendResponse(b, resp)
 		}, resp)
@@ -331,7 +339,15 @@ func (g *Group) AppendEntries(id raft.ServerID, target raft.ServerAddress, args 
 			return err
 		}
 	}
-	return nil
+	return g.awaitDurable(args, g.done)
+}
+
+// awaitDurable waits for the last entry of a request, whose success lets raft commit it.
+func (g *Group) awaitDurable(args *raft.AppendEntriesRequest, cancel <-chan struct{}) error {
+	if g.opts.AwaitDurable == nil || len(args.Entries) == 0 {
+		return nil
+	}
+	return g.opts.AwaitDurable(args.Entries[len(args.Entries)-1].Index, cancel)
 }
 
 // isHeartbeat recognises what raft's heartbeat goroutine sends.

@@ -25,6 +25,7 @@ type pipeline struct {
 	id     raft.ServerID
 	target raft.ServerAddress
 	conn   *clientConn
+	told   told // belongs to the caller of AppendEntries
 
 	slots    chan struct{}          // one per append under way
 	inflight chan *appendFuture     // in order; as many slots as slots
@@ -95,6 +96,9 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 	case <-p.done:
 		return nil, p.why()
 	default:
+	}
+	if p.redundant(args) {
+		return unsentFuture(args, resp), nil
 	}
 	select {
 	case p.slots <- struct{}{}:
@@ -207,6 +211,9 @@ func (p *pipeline) complete(f *appendFuture, timeout <-chan time.Time) error {
 		if err := decodeAppendResponse(a.body, &resp); err != nil {
 			return err
 		}
+	}
+	if err := p.g.awaitDurable(f.args, p.g.done); err != nil {
+		return err
 	}
 	if p.g.quiet() {
 		return p.g.silenced()

@@ -15,6 +15,9 @@ import (
 
 // Transport is one node's traffic with all other nodes, over one listener.
 type Transport struct {
+	// beatOrigin is from when the beats of all groups count.
+	beatOrigin time.Time
+
 	queued atomic.Int64 // bytes of received appends that wait, over all groups
 
 	opts       Options
@@ -56,7 +59,7 @@ func New(o Options) (*Transport, error) {
 	if err != nil {
 		return nil, fmt.Errorf("registering the transport's metrics: %w", err)
 	}
-	t := &Transport{
+	t := &Transport{beatOrigin: time.Now(),
 		opts: o, metrics: m, refusalLog: newLimitedLog(o.Logger, time.Minute),
 		fileServe: make(chan struct{}, o.MaxFileStreams), fileFetch: make(chan struct{}, o.MaxFileStreams),
 	}

@@ -37,6 +37,7 @@ type Group struct {
 	Poll  poller
 	Raft  *raft.Raft
 	reads *readIndexer
+	early *earlyLog
 
 	Ctx    context.Context // ends when the group is closed
 	Cancel context.CancelFunc
@@ -152,7 +153,9 @@ func (g *Group) Start(t *transport.Transport, h Hooks, bootstrap *raft.Configura
 			}
 		}
 	}
+	g.early = &earlyLog{LogStore: snapshotLogs{quietLogs{logs, g}, h.Snaps}, replicated: g.needsFollowers, spawn: g.Spawn}
 	wire, err := t.Group(g.ID, transport.GroupOptions{Local: conf.LocalID, PrepareSnapshot: h.Prepare, SnapshotRefused: h.Refused,
+		AwaitDurable: g.early.awaitDurable, Beat: g.opts.ElectionTimeout / 4,
 		HasSnapshot:  func(m transport.SnapshotMeta) (bool, error) { return g.HasSnapshot(h.Snaps, m) },
 		SnapshotOver: func(index uint64) (uint64, error) { return g.snapshotOver(h.Snaps, index) }})
 	if err != nil {
@@ -160,7 +163,7 @@ func (g *Group) Start(t *transport.Transport, h Hooks, bootstrap *raft.Configura
 	}
 	g.Wire, g.changed, g.applied, g.stopped = wire, h.Changed, h.Applied, h.Stopped
 	g.ended, g.end = context.WithCancel(context.Background())
-	r, err := newRaft(conf, h.FSM, snapshotLogs{quietLogs{logs, g}, h.Snaps}, quietTerms{g.Guard, g}, h.Snaps, g.raftTransport(wire))
+	r, err := newRaft(conf, h.FSM, g.early, quietTerms{g.Guard, g}, h.Snaps, g.raftTransport(wire))
 	if err != nil {
 		g.end()
 		return errors.Join(fmt.Errorf("starting raft of group %s: %w", g.ID, err), wire.Close())

@@ -57,7 +57,11 @@ type quietTerms struct {
 
 // SetUint64 implements raft.StableStore.
 func (t quietTerms) SetUint64(key []byte, v uint64) error {
-	err := t.TermGuard.SetUint64(key, v)
+	// In a later term raft acknowledges the entries that it has without storing them again.
+	err := t.g.early.drain()
+	if err == nil {
+		err = t.TermGuard.SetUint64(key, v)
+	}
 	if err != nil {
 		t.g.leaveRaft()
 	}
