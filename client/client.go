@@ -17,6 +17,9 @@ import (
 
 // Client is a connection to a cluster. Make one per process and close it.
 type Client struct {
+	// shunned holds, by node id, when a replica last failed to answer a read.
+	shunned sync.Map
+
 	opts      options
 	endpoints []string
 	ctx       context.Context // ends at Close

@@ -31,7 +31,7 @@ func (c *Client) shardOf(g keygroup.Group) uint64 {
 	return uint64(e.Shard)
 }
 
-// query asks the shard of some key groups, linearizably, as often as it takes. The
+// query asks the shard of some key groups as often as it takes. The
 // error is errRemapped if they no longer share a shard.
 func (c *Client) query(ctx context.Context, groups keygroup.Range, queries []*keelstatepb.Query) (*keelstatepb.ReadResult, *Error) {
 	c.budget.called()
@@ -52,13 +52,13 @@ func (c *Client) query(ctx context.Context, groups keygroup.Range, queries []*ke
 	var why *Error
 	var pace pacer
 	for n := 0; ; n++ {
-		res, r, e := c.queryOnce(ctx, groups, queries, size)
+		res, r, e := c.queryOnce(ctx, groups, queries, size, n)
 		if e == errRemapped {
 			return nil, e
 		}
 		shard, node := r.shard, r.node
+		c.noteRead(ctx, shard, node, e)
 		if e == nil {
-			c.answered(shard, node)
 			return res, nil
 		}
 		e.Shard, e.Outcome = shard, OutcomeNotApplied
@@ -114,15 +114,15 @@ func readAgain(e *Error) bool {
 	return e.Retryable
 }
 
-func (c *Client) queryOnce(ctx context.Context, groups keygroup.Range, queries []*keelstatepb.Query, size int) (*keelstatepb.ReadResult, route, *Error) {
-	r, err := c.routeTo(groups)
+func (c *Client) queryOnce(ctx context.Context, groups keygroup.Range, queries []*keelstatepb.Query, size, n int) (*keelstatepb.ReadResult, route, *Error) {
+	r, err := c.routeRead(ctx, groups, n)
 	if !r.rng.ContainsRange(groups) {
 		return nil, r, errRemapped
 	}
 	if err != nil {
 		return nil, r, asError(err)
 	}
-	n, err := c.node(r.address)
+	to, err := c.node(r.address)
 	if err != nil {
 		return nil, r, asError(err)
 	}
@@ -133,11 +133,11 @@ func (c *Client) queryOnce(ctx context.Context, groups keygroup.Range, queries [
 	answer := make(chan outcome, 1)
 	x := &readX{
 		req: &keelstatepb.ReadRequest{Shard: r.shard, Epoch: r.epoch, Incarnation: r.topo.incarnation,
-			MetadataRevision: c.revision.Load(), Queries: queries},
+			MetadataRevision: c.revision.Load(), Queries: queries, Replica: replicaRead(ctx)},
 		size: size,
 		done: func(res *keelstatepb.ReadResult, err error, _ bool) { answer <- outcome{res, err} },
 	}
-	pipe := n.reads()
+	pipe := to.reads()
 	if err := pipe.enqueue(x); err != nil {
 		return nil, r, fromNode(r.address, err)
 	}

@@ -50,7 +50,7 @@ func (c *Client) scanGroups(ctx context.Context, req *keelstatepb.ScanRequest, r
 		var why *Error
 		var pace pacer
 		for n := 0; ; n++ {
-			node, more, e := c.scanOnce(ctx, req, rest, begun, func(p *keelstatepb.ScanPage) bool {
+			node, more, e := c.scanOnce(ctx, req, rest, n, begun, func(p *keelstatepb.ScanPage) bool {
 				n, begun, why = 0, true, nil
 				req.Cursor = p.GetCursor()
 				last = len(req.Cursor) == 0
@@ -81,6 +81,7 @@ func (c *Client) scanGroups(ctx context.Context, req *keelstatepb.ScanRequest, r
 			if g, ok := cursorGroup(req.Cursor, c.topo.Load().table.M()); ok && !req.FilterKey && rest.Contains(g) {
 				rest.Lo = g
 			}
+			c.noteRead(ctx, req.Shard, node, e)
 			e.Shard, e.Outcome = req.Shard, OutcomeNotApplied
 			again := readAgain(e) || e.Code == codeIdentity && !others.everywhere(c, req.Shard, node, e)
 			if why = rootCause(why, e); ctx.Err() != nil && again {
@@ -112,9 +113,9 @@ func cursorGroup(cursor []byte, m int) (keygroup.Group, bool) {
 
 // scanOnce runs one stream; begun says that pages have come before. more is false
 // when the consumer wants no more.
-func (c *Client) scanOnce(ctx context.Context, req *keelstatepb.ScanRequest, rest keygroup.Range, begun bool, page func(*keelstatepb.ScanPage) bool) (string, bool, *Error) {
-	r, err := c.routeTo(rest)
-	req.Shard = r.shard
+func (c *Client) scanOnce(ctx context.Context, req *keelstatepb.ScanRequest, rest keygroup.Range, attempt int, begun bool, page func(*keelstatepb.ScanPage) bool) (string, bool, *Error) {
+	r, err := c.routeRead(ctx, rest, attempt)
+	req.Shard, req.Replica = r.shard, replicaRead(ctx)
 	if !req.FilterKey {
 		req.Range = &keelstatepb.Range{Lo: uint32(rest.Lo), Hi: uint32(min(rest.Hi, r.rng.Hi))}
 	}
@@ -144,7 +145,7 @@ func (c *Client) scanOnce(ctx context.Context, req *keelstatepb.ScanRequest, res
 		if err != nil {
 			break
 		}
-		c.answered(req.Shard, r.node)
+		c.noteRead(ctx, req.Shard, r.node, nil)
 		c.sawBarrier(p.GetToken().GetBarrier())
 		if !page(p) {
 			return r.node, false, nil

@@ -33,7 +33,7 @@ type shardRequest struct {
 	Group base.GroupID `json:"group"`
 	Mark  uint64       `json:"mark,omitempty"`
 	To    base.NodeID  `json:"to,omitempty"`
-	// These are set only if a state has a TTL; see callExpiry.
+	// These are set only if a state has a TTL; see callExpiry. methodReadIndex sets Applied too.
 	Revision base.Revision `json:"revision,omitempty"`
 	Settle   bool          `json:"settle,omitempty"`
 	Applied  uint64        `json:"applied,omitempty"`
@@ -93,6 +93,7 @@ func (n *Node) serveAdmin() {
 		return r.compact()
 	})
 	onShard(methodExpiry, func(ctx context.Context, r *replica, q shardRequest) (any, error) { return r.serveExpiry(ctx, q) })
+	onShard(methodReadIndex, func(ctx context.Context, r *replica, q shardRequest) (any, error) { return r.serveReadIndex(ctx, q) })
 	onShard(methodScrub, func(ctx context.Context, r *replica, _ shardRequest) (any, error) { return r.scrubNow(ctx) })
 }
 

@@ -31,6 +31,7 @@ const (
 	methodNonKeyed      = system.MethodNonKeyed
 	methodExpiry        = uint8(18)
 	methodRescale       = uint8(19)
+	methodReadIndex     = uint8(21)
 )
 
 // answerPoll answers the term polls of other nodes from memory.

@@ -79,6 +79,7 @@ type replica struct {
 	snapshotFor atomic.Uint64
 	// sizesComparedAt belongs to replaceBloatedSnapshot.
 	sizesComparedAt time.Time
+	followerIndex   *raftgroup.FollowerIndex
 	// lastStore is the highest number that NextStore has given.
 	lastStore atomic.Uint64
 }
@@ -140,6 +141,7 @@ func (n *Node) openReplica(rec *meta.Shard, self meta.Replica) (_ *replica, err 
 		r.closeStore()
 		return nil, fmt.Errorf("opening replica %s of %s: %w", self.ReplicaID, rec.ID, err)
 	}
+	r.followerIndex = raftgroup.NewFollowerIndex(r.Ctx, r.catchUpWithLeader)
 	r.writes = newProposer(r.propose, r.stampEntry, r.Await, r.metrics)
 	err = r.Group.Start(n.transport, raftgroup.Hooks{
 		FSM:   raftfsm.NewAdapter(r.machine, raftfsm.Hooks{Snapshot: r.snapshotFSM, Restore: r.restoreFSM}),
@@ -479,6 +481,7 @@ func (r *replica) close() error {
 		return nil
 	}
 	err := r.Group.Close()
+	r.followerIndex.Close()
 	r.writes.close()
 	return errors.Join(err, r.machine.Close())
 }

@@ -127,7 +127,9 @@ func (r *replica) prepareSnapshot(ctx context.Context, m transport.SnapshotMeta,
 	}
 	start := time.Now()
 	src := peerFiles{t: r.node.transport, node: from, group: r.ID, sum: manifestSum(raw)}
-	err = r.backup.FetchFiles(ctx, manifest, src, r.snaps.incomingDir(raw), snapshot.FetchOptions{Parallel: 2, ReuseDirs: reuse, Hashes: r.snaps.hashes})
+	err = r.backup.FetchFiles(ctx, manifest, src, r.snaps.incomingDir(raw), snapshot.FetchOptions{Parallel: 2, ReuseDirs: reuse, Hashes: r.snaps.hashes,
+		// Without this the leader would give up on a long fetch from the object store.
+		Progress: func(n int64, _ bool) { transport.ReportProgress(ctx, int(n)) }})
 	if err != nil {
 		r.metrics.snapshot("failed")
 		return fmt.Errorf("fetching snapshot of %s from %s: %w", r.ID, from, err)

@@ -20,6 +20,9 @@ func (r *replica) view(ctx context.Context, route Route) (*raftfsm.ReadView, err
 	if err := r.healthy(); err != nil {
 		return nil, err
 	}
+	if route.Consistency.AnyReplica {
+		return r.replicaView(ctx, route)
+	}
 	start := time.Now()
 	index, err := r.ReadIndex(ctx)
 	if err != nil {

@@ -97,6 +97,9 @@ func (t *ttlRead) names(r *replica, id engine.FamilyID) {
 
 // view is replica.view with a shard clock that is fresh enough.
 func (t *ttlRead) view(ctx context.Context, r *replica, route Route) (*raftfsm.ReadView, error) {
+	if t.states != nil { // ticks, refreshes and clean-ups are the leader's
+		route.Consistency.AnyReplica = false
+	}
 	if t.needsTick && r.healthy() == nil {
 		if err := r.freshenClock(ctx, freshClockMs); err != nil {
 			return nil, err

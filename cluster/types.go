@@ -21,6 +21,8 @@ type Route struct {
 	// seen: before this node refuses a state or session that it does not know,
 	// it waits until its copy is at least that new.
 	MetadataRevision base.Revision
+	// Consistency applies to reads and scans.
+	Consistency Consistency
 }
 
 // ReadRequest is a list of queries to one shard, answered from one instant.

@@ -1160,6 +1160,7 @@ type ReadRequest struct {
 	Consistency      Consistency            `protobuf:"varint,5,opt,name=consistency,proto3,enum=keelstate.v1.Consistency" json:"consistency,omitempty"`
 	MetadataRevision uint64                 `protobuf:"varint,7,opt,name=metadata_revision,json=metadataRevision,proto3" json:"metadata_revision,omitempty"` // as in WriteRequest
 	Queries          []*Query               `protobuf:"bytes,6,rep,name=queries,proto3" json:"queries,omitempty"`
+	Replica          *ReplicaRead           `protobuf:"bytes,8,opt,name=replica,proto3" json:"replica,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1243,6 +1244,99 @@ func (x *ReadRequest) GetQueries() []*Query {
 	return nil
 }
 
+func (x *ReadRequest) GetReplica() *ReplicaRead {
+	if x != nil {
+		return x.Replica
+	}
+	return nil
+}
+
+// ReplicaRead lets any replica answer; without a bound, linearizably. One that cannot
+// answers not_leader, and so do the followers of older builds.
+type ReplicaRead struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Types that are valid to be assigned to Bound:
+	//
+	//	*ReplicaRead_MaxStalenessMs
+	//	*ReplicaRead_AtLeast
+	Bound         isReplicaRead_Bound `protobuf_oneof:"bound"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplicaRead) Reset() {
+	*x = ReplicaRead{}
+	mi := &file_keelstate_v1_state_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplicaRead) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplicaRead) ProtoMessage() {}
+
+func (x *ReplicaRead) ProtoReflect() protoreflect.Message {
+	mi := &file_keelstate_v1_state_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplicaRead.ProtoReflect.Descriptor instead.
+func (*ReplicaRead) Descriptor() ([]byte, []int) {
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *ReplicaRead) GetBound() isReplicaRead_Bound {
+	if x != nil {
+		return x.Bound
+	}
+	return nil
+}
+
+func (x *ReplicaRead) GetMaxStalenessMs() uint32 {
+	if x != nil {
+		if x, ok := x.Bound.(*ReplicaRead_MaxStalenessMs); ok {
+			return x.MaxStalenessMs
+		}
+	}
+	return 0
+}
+
+func (x *ReplicaRead) GetAtLeast() *Token {
+	if x != nil {
+		if x, ok := x.Bound.(*ReplicaRead_AtLeast); ok {
+			return x.AtLeast
+		}
+	}
+	return nil
+}
+
+type isReplicaRead_Bound interface {
+	isReplicaRead_Bound()
+}
+
+type ReplicaRead_MaxStalenessMs struct {
+	// The answer may lack the writes of this last time.
+	MaxStalenessMs uint32 `protobuf:"varint,1,opt,name=max_staleness_ms,json=maxStalenessMs,proto3,oneof"`
+}
+
+type ReplicaRead_AtLeast struct {
+	// The answer has the write or read that returned this token.
+	AtLeast *Token `protobuf:"bytes,2,opt,name=at_least,json=atLeast,proto3,oneof"`
+}
+
+func (*ReplicaRead_MaxStalenessMs) isReplicaRead_Bound() {}
+
+func (*ReplicaRead_AtLeast) isReplicaRead_Bound() {}
+
 type ReadResult struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tag           uint64                 `protobuf:"varint,1,opt,name=tag,proto3" json:"tag,omitempty"`
@@ -1255,7 +1349,7 @@ type ReadResult struct {
 
 func (x *ReadResult) Reset() {
 	*x = ReadResult{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[12]
+	mi := &file_keelstate_v1_state_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1267,7 +1361,7 @@ func (x *ReadResult) String() string {
 func (*ReadResult) ProtoMessage() {}
 
 func (x *ReadResult) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[12]
+	mi := &file_keelstate_v1_state_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1280,7 +1374,7 @@ func (x *ReadResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResult.ProtoReflect.Descriptor instead.
 func (*ReadResult) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{12}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ReadResult) GetTag() uint64 {
@@ -1320,7 +1414,7 @@ type ReadBatch struct {
 
 func (x *ReadBatch) Reset() {
 	*x = ReadBatch{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[13]
+	mi := &file_keelstate_v1_state_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1332,7 +1426,7 @@ func (x *ReadBatch) String() string {
 func (*ReadBatch) ProtoMessage() {}
 
 func (x *ReadBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[13]
+	mi := &file_keelstate_v1_state_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1345,7 +1439,7 @@ func (x *ReadBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadBatch.ProtoReflect.Descriptor instead.
 func (*ReadBatch) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{13}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ReadBatch) GetRequests() []*ReadRequest {
@@ -1364,7 +1458,7 @@ type ReadResults struct {
 
 func (x *ReadResults) Reset() {
 	*x = ReadResults{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[14]
+	mi := &file_keelstate_v1_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1376,7 +1470,7 @@ func (x *ReadResults) String() string {
 func (*ReadResults) ProtoMessage() {}
 
 func (x *ReadResults) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[14]
+	mi := &file_keelstate_v1_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1389,7 +1483,7 @@ func (x *ReadResults) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResults.ProtoReflect.Descriptor instead.
 func (*ReadResults) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{14}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ReadResults) GetResults() []*ReadResult {
@@ -1417,13 +1511,14 @@ type ScanRequest struct {
 	FilterKey        bool                   `protobuf:"varint,14,opt,name=filter_key,json=filterKey,proto3" json:"filter_key,omitempty"` // only this key (the entries of one map or list)
 	Key              []byte                 `protobuf:"bytes,15,opt,name=key,proto3" json:"key,omitempty"`
 	MetadataRevision uint64                 `protobuf:"varint,16,opt,name=metadata_revision,json=metadataRevision,proto3" json:"metadata_revision,omitempty"` // as in WriteRequest
+	Replica          *ReplicaRead           `protobuf:"bytes,17,opt,name=replica,proto3" json:"replica,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ScanRequest) Reset() {
 	*x = ScanRequest{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[15]
+	mi := &file_keelstate_v1_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1435,7 +1530,7 @@ func (x *ScanRequest) String() string {
 func (*ScanRequest) ProtoMessage() {}
 
 func (x *ScanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[15]
+	mi := &file_keelstate_v1_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1448,7 +1543,7 @@ func (x *ScanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanRequest.ProtoReflect.Descriptor instead.
 func (*ScanRequest) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{15}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ScanRequest) GetShard() uint64 {
@@ -1563,6 +1658,13 @@ func (x *ScanRequest) GetMetadataRevision() uint64 {
 	return 0
 }
 
+func (x *ScanRequest) GetReplica() *ReplicaRead {
+	if x != nil {
+		return x.Replica
+	}
+	return nil
+}
+
 type ScanItem struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         uint32                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -1575,7 +1677,7 @@ type ScanItem struct {
 
 func (x *ScanItem) Reset() {
 	*x = ScanItem{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[16]
+	mi := &file_keelstate_v1_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1587,7 +1689,7 @@ func (x *ScanItem) String() string {
 func (*ScanItem) ProtoMessage() {}
 
 func (x *ScanItem) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[16]
+	mi := &file_keelstate_v1_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1600,7 +1702,7 @@ func (x *ScanItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanItem.ProtoReflect.Descriptor instead.
 func (*ScanItem) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{16}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ScanItem) GetGroup() uint32 {
@@ -1642,7 +1744,7 @@ type ScanPage struct {
 
 func (x *ScanPage) Reset() {
 	*x = ScanPage{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[17]
+	mi := &file_keelstate_v1_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1654,7 +1756,7 @@ func (x *ScanPage) String() string {
 func (*ScanPage) ProtoMessage() {}
 
 func (x *ScanPage) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[17]
+	mi := &file_keelstate_v1_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1667,7 +1769,7 @@ func (x *ScanPage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanPage.ProtoReflect.Descriptor instead.
 func (*ScanPage) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{17}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ScanPage) GetItems() []*ScanItem {
@@ -1775,7 +1877,7 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\x04next\x18\a \x01(\fR\x04next\x12/\n" +
 	"\x05error\x18\b \x01(\v2\x19.keelstate.v1.ErrorDetailR\x05error\x12'\n" +
 	"\revent_time_ms\x18\t \x01(\x04H\x00R\veventTimeMs\x88\x01\x01B\x10\n" +
-	"\x0e_event_time_ms\"\x86\x02\n" +
+	"\x0e_event_time_ms\"\xbb\x02\n" +
 	"\vReadRequest\x12\x10\n" +
 	"\x03tag\x18\x01 \x01(\x04R\x03tag\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\x04R\x05shard\x12\x14\n" +
@@ -1783,7 +1885,12 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\x12;\n" +
 	"\vconsistency\x18\x05 \x01(\x0e2\x19.keelstate.v1.ConsistencyR\vconsistency\x12+\n" +
 	"\x11metadata_revision\x18\a \x01(\x04R\x10metadataRevision\x12-\n" +
-	"\aqueries\x18\x06 \x03(\v2\x13.keelstate.v1.QueryR\aqueries\"\xaa\x01\n" +
+	"\aqueries\x18\x06 \x03(\v2\x13.keelstate.v1.QueryR\aqueries\x123\n" +
+	"\areplica\x18\b \x01(\v2\x19.keelstate.v1.ReplicaReadR\areplica\"t\n" +
+	"\vReplicaRead\x12*\n" +
+	"\x10max_staleness_ms\x18\x01 \x01(\rH\x00R\x0emaxStalenessMs\x120\n" +
+	"\bat_least\x18\x02 \x01(\v2\x13.keelstate.v1.TokenH\x00R\aatLeastB\a\n" +
+	"\x05bound\"\xaa\x01\n" +
 	"\n" +
 	"ReadResult\x12\x10\n" +
 	"\x03tag\x18\x01 \x01(\x04R\x03tag\x12/\n" +
@@ -1793,7 +1900,7 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\tReadBatch\x125\n" +
 	"\brequests\x18\x01 \x03(\v2\x19.keelstate.v1.ReadRequestR\brequests\"A\n" +
 	"\vReadResults\x122\n" +
-	"\aresults\x18\x01 \x03(\v2\x18.keelstate.v1.ReadResultR\aresults\"\xa2\x04\n" +
+	"\aresults\x18\x01 \x03(\v2\x18.keelstate.v1.ReadResultR\aresults\"\xd7\x04\n" +
 	"\vScanRequest\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12 \n" +
@@ -1814,7 +1921,8 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\n" +
 	"filter_key\x18\x0e \x01(\bR\tfilterKey\x12\x10\n" +
 	"\x03key\x18\x0f \x01(\fR\x03key\x12+\n" +
-	"\x11metadata_revision\x18\x10 \x01(\x04R\x10metadataRevision\"\x97\x01\n" +
+	"\x11metadata_revision\x18\x10 \x01(\x04R\x10metadataRevision\x123\n" +
+	"\areplica\x18\x11 \x01(\v2\x19.keelstate.v1.ReplicaReadR\areplica\"\x97\x01\n" +
 	"\bScanItem\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x125\n" +
@@ -1873,7 +1981,7 @@ func file_keelstate_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_keelstate_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_keelstate_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_keelstate_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_keelstate_v1_state_proto_goTypes = []any{
 	(MutationOp)(0),       // 0: keelstate.v1.MutationOp
 	(PreconditionKind)(0), // 1: keelstate.v1.PreconditionKind
@@ -1891,15 +1999,16 @@ var file_keelstate_v1_state_proto_goTypes = []any{
 	(*Query)(nil),         // 13: keelstate.v1.Query
 	(*Answer)(nil),        // 14: keelstate.v1.Answer
 	(*ReadRequest)(nil),   // 15: keelstate.v1.ReadRequest
-	(*ReadResult)(nil),    // 16: keelstate.v1.ReadResult
-	(*ReadBatch)(nil),     // 17: keelstate.v1.ReadBatch
-	(*ReadResults)(nil),   // 18: keelstate.v1.ReadResults
-	(*ScanRequest)(nil),   // 19: keelstate.v1.ScanRequest
-	(*ScanItem)(nil),      // 20: keelstate.v1.ScanItem
-	(*ScanPage)(nil),      // 21: keelstate.v1.ScanPage
-	(*ErrorDetail)(nil),   // 22: keelstate.v1.ErrorDetail
-	(*Token)(nil),         // 23: keelstate.v1.Token
-	(*Range)(nil),         // 24: keelstate.v1.Range
+	(*ReplicaRead)(nil),   // 16: keelstate.v1.ReplicaRead
+	(*ReadResult)(nil),    // 17: keelstate.v1.ReadResult
+	(*ReadBatch)(nil),     // 18: keelstate.v1.ReadBatch
+	(*ReadResults)(nil),   // 19: keelstate.v1.ReadResults
+	(*ScanRequest)(nil),   // 20: keelstate.v1.ScanRequest
+	(*ScanItem)(nil),      // 21: keelstate.v1.ScanItem
+	(*ScanPage)(nil),      // 22: keelstate.v1.ScanPage
+	(*ErrorDetail)(nil),   // 23: keelstate.v1.ErrorDetail
+	(*Token)(nil),         // 24: keelstate.v1.Token
+	(*Range)(nil),         // 25: keelstate.v1.Range
 }
 var file_keelstate_v1_state_proto_depIdxs = []int32{
 	0,  // 0: keelstate.v1.Mutation.op:type_name -> keelstate.v1.MutationOp
@@ -1911,43 +2020,46 @@ var file_keelstate_v1_state_proto_depIdxs = []int32{
 	4,  // 6: keelstate.v1.Precondition.namespace:type_name -> keelstate.v1.Namespace
 	8,  // 7: keelstate.v1.WriteRequest.preconditions:type_name -> keelstate.v1.Precondition
 	6,  // 8: keelstate.v1.WriteRequest.mutations:type_name -> keelstate.v1.Mutation
-	22, // 9: keelstate.v1.WriteResult.error:type_name -> keelstate.v1.ErrorDetail
-	23, // 10: keelstate.v1.WriteResult.token:type_name -> keelstate.v1.Token
+	23, // 9: keelstate.v1.WriteResult.error:type_name -> keelstate.v1.ErrorDetail
+	24, // 10: keelstate.v1.WriteResult.token:type_name -> keelstate.v1.Token
 	9,  // 11: keelstate.v1.WriteBatch.requests:type_name -> keelstate.v1.WriteRequest
 	10, // 12: keelstate.v1.WriteResults.results:type_name -> keelstate.v1.WriteResult
 	2,  // 13: keelstate.v1.Query.kind:type_name -> keelstate.v1.QueryKind
 	4,  // 14: keelstate.v1.Query.namespace:type_name -> keelstate.v1.Namespace
 	5,  // 15: keelstate.v1.Answer.entries:type_name -> keelstate.v1.MapEntry
-	22, // 16: keelstate.v1.Answer.error:type_name -> keelstate.v1.ErrorDetail
+	23, // 16: keelstate.v1.Answer.error:type_name -> keelstate.v1.ErrorDetail
 	3,  // 17: keelstate.v1.ReadRequest.consistency:type_name -> keelstate.v1.Consistency
 	13, // 18: keelstate.v1.ReadRequest.queries:type_name -> keelstate.v1.Query
-	22, // 19: keelstate.v1.ReadResult.error:type_name -> keelstate.v1.ErrorDetail
-	14, // 20: keelstate.v1.ReadResult.answers:type_name -> keelstate.v1.Answer
-	23, // 21: keelstate.v1.ReadResult.token:type_name -> keelstate.v1.Token
-	15, // 22: keelstate.v1.ReadBatch.requests:type_name -> keelstate.v1.ReadRequest
-	16, // 23: keelstate.v1.ReadResults.results:type_name -> keelstate.v1.ReadResult
-	3,  // 24: keelstate.v1.ScanRequest.consistency:type_name -> keelstate.v1.Consistency
-	24, // 25: keelstate.v1.ScanRequest.range:type_name -> keelstate.v1.Range
-	4,  // 26: keelstate.v1.ScanRequest.namespace:type_name -> keelstate.v1.Namespace
-	4,  // 27: keelstate.v1.ScanItem.namespace:type_name -> keelstate.v1.Namespace
-	5,  // 28: keelstate.v1.ScanItem.entry:type_name -> keelstate.v1.MapEntry
-	20, // 29: keelstate.v1.ScanPage.items:type_name -> keelstate.v1.ScanItem
-	23, // 30: keelstate.v1.ScanPage.token:type_name -> keelstate.v1.Token
-	9,  // 31: keelstate.v1.State.Write:input_type -> keelstate.v1.WriteRequest
-	11, // 32: keelstate.v1.State.WriteStream:input_type -> keelstate.v1.WriteBatch
-	15, // 33: keelstate.v1.State.Read:input_type -> keelstate.v1.ReadRequest
-	17, // 34: keelstate.v1.State.ReadStream:input_type -> keelstate.v1.ReadBatch
-	19, // 35: keelstate.v1.State.Scan:input_type -> keelstate.v1.ScanRequest
-	10, // 36: keelstate.v1.State.Write:output_type -> keelstate.v1.WriteResult
-	12, // 37: keelstate.v1.State.WriteStream:output_type -> keelstate.v1.WriteResults
-	16, // 38: keelstate.v1.State.Read:output_type -> keelstate.v1.ReadResult
-	18, // 39: keelstate.v1.State.ReadStream:output_type -> keelstate.v1.ReadResults
-	21, // 40: keelstate.v1.State.Scan:output_type -> keelstate.v1.ScanPage
-	36, // [36:41] is the sub-list for method output_type
-	31, // [31:36] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	16, // 19: keelstate.v1.ReadRequest.replica:type_name -> keelstate.v1.ReplicaRead
+	24, // 20: keelstate.v1.ReplicaRead.at_least:type_name -> keelstate.v1.Token
+	23, // 21: keelstate.v1.ReadResult.error:type_name -> keelstate.v1.ErrorDetail
+	14, // 22: keelstate.v1.ReadResult.answers:type_name -> keelstate.v1.Answer
+	24, // 23: keelstate.v1.ReadResult.token:type_name -> keelstate.v1.Token
+	15, // 24: keelstate.v1.ReadBatch.requests:type_name -> keelstate.v1.ReadRequest
+	17, // 25: keelstate.v1.ReadResults.results:type_name -> keelstate.v1.ReadResult
+	3,  // 26: keelstate.v1.ScanRequest.consistency:type_name -> keelstate.v1.Consistency
+	25, // 27: keelstate.v1.ScanRequest.range:type_name -> keelstate.v1.Range
+	4,  // 28: keelstate.v1.ScanRequest.namespace:type_name -> keelstate.v1.Namespace
+	16, // 29: keelstate.v1.ScanRequest.replica:type_name -> keelstate.v1.ReplicaRead
+	4,  // 30: keelstate.v1.ScanItem.namespace:type_name -> keelstate.v1.Namespace
+	5,  // 31: keelstate.v1.ScanItem.entry:type_name -> keelstate.v1.MapEntry
+	21, // 32: keelstate.v1.ScanPage.items:type_name -> keelstate.v1.ScanItem
+	24, // 33: keelstate.v1.ScanPage.token:type_name -> keelstate.v1.Token
+	9,  // 34: keelstate.v1.State.Write:input_type -> keelstate.v1.WriteRequest
+	11, // 35: keelstate.v1.State.WriteStream:input_type -> keelstate.v1.WriteBatch
+	15, // 36: keelstate.v1.State.Read:input_type -> keelstate.v1.ReadRequest
+	18, // 37: keelstate.v1.State.ReadStream:input_type -> keelstate.v1.ReadBatch
+	20, // 38: keelstate.v1.State.Scan:input_type -> keelstate.v1.ScanRequest
+	10, // 39: keelstate.v1.State.Write:output_type -> keelstate.v1.WriteResult
+	12, // 40: keelstate.v1.State.WriteStream:output_type -> keelstate.v1.WriteResults
+	17, // 41: keelstate.v1.State.Read:output_type -> keelstate.v1.ReadResult
+	19, // 42: keelstate.v1.State.ReadStream:output_type -> keelstate.v1.ReadResults
+	22, // 43: keelstate.v1.State.Scan:output_type -> keelstate.v1.ScanPage
+	39, // [39:44] is the sub-list for method output_type
+	34, // [34:39] is the sub-list for method input_type
+	34, // [34:34] is the sub-list for extension type_name
+	34, // [34:34] is the sub-list for extension extendee
+	0,  // [0:34] is the sub-list for field type_name
 }
 
 func init() { file_keelstate_v1_state_proto_init() }
@@ -1958,13 +2070,17 @@ func file_keelstate_v1_state_proto_init() {
 	file_keelstate_v1_common_proto_init()
 	file_keelstate_v1_state_proto_msgTypes[2].OneofWrappers = []any{}
 	file_keelstate_v1_state_proto_msgTypes[10].OneofWrappers = []any{}
+	file_keelstate_v1_state_proto_msgTypes[12].OneofWrappers = []any{
+		(*ReplicaRead_MaxStalenessMs)(nil),
+		(*ReplicaRead_AtLeast)(nil),
+	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_keelstate_v1_state_proto_rawDesc), len(file_keelstate_v1_state_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   18,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -180,7 +180,8 @@ func readRequest(r *keelstatepb.ReadRequest) (*cluster.ReadRequest, error) {
 	}
 	out := &cluster.ReadRequest{
 		Route: cluster.Route{Group: base.GroupID(r.GetShard()), Epoch: base.Epoch(r.GetEpoch()),
-			Incarnation: base.Incarnation(r.GetIncarnation()), MetadataRevision: base.Revision(r.GetMetadataRevision())},
+			Incarnation: base.Incarnation(r.GetIncarnation()), MetadataRevision: base.Revision(r.GetMetadataRevision()),
+			Consistency: consistencyOf(r.GetReplica())},
 		Queries: make([]state.Query, len(r.Queries)),
 	}
 	pages := 0

@@ -253,7 +253,8 @@ func (v *stateService) Scan(r *keelstatepb.ScanRequest, stream grpc.ServerStream
 
 func routeOf(r *keelstatepb.ScanRequest) cluster.Route {
 	return cluster.Route{Group: base.GroupID(r.GetShard()), Epoch: base.Epoch(r.GetEpoch()),
-		Incarnation: base.Incarnation(r.GetIncarnation()), MetadataRevision: base.Revision(r.GetMetadataRevision())}
+		Incarnation: base.Incarnation(r.GetIncarnation()), MetadataRevision: base.Revision(r.GetMetadataRevision()),
+		Consistency: consistencyOf(r.GetReplica())}
 }
 
 // quota counts the items that a scan may still send.

@@ -66,15 +66,17 @@ func poke(c chan struct{}) {
 
 // take waits until a request of that size fits (SV3). A request that is larger
 // than all the room goes alone.
-func (p *pipeline[R]) take(bytes int) error {
+func (p *pipeline[R]) take(bytes int) error { return p.takeMany(1, bytes) }
+
+func (p *pipeline[R]) takeMany(requests, bytes int) error {
 	for {
 		p.mu.Lock()
 		if p.mu.closed {
 			p.mu.Unlock()
 			return base.ErrShuttingDown
 		}
-		if p.mu.requests == 0 || p.mu.requests < p.maxRequests && p.mu.bytes+bytes <= p.maxBytes {
-			p.mu.requests++
+		if p.mu.requests == 0 || p.mu.requests+requests <= p.maxRequests && p.mu.bytes+bytes <= p.maxBytes {
+			p.mu.requests += requests
 			p.mu.bytes += bytes
 			p.mu.Unlock()
 			return nil
@@ -320,11 +322,14 @@ func (v *stateService) ReadStream(stream grpc.BidiStreamingServer[keelstatepb.Re
 	defer p.drop()
 	slots := make(chan struct{}, v.s.opts.StreamReads)
 	receive(v.s, p, stream.Recv, func(b *keelstatepb.ReadBatch) error {
-		for i, r := range b.Requests {
-			b.Requests[i] = nil
+		groups := groupReads(b.Requests, min(maxSharedReads, p.maxRequests))
+		b.Requests = nil
+		for i, group := range groups {
+			groups[i] = nil
+			r := group[0]
 			held := 256 + 128*len(r.GetQueries())
 			expected := expectedBytes(r)
-			if err := p.take(held + expected); err != nil {
+			if err := p.takeMany(len(group), len(group)*(held+expected)); err != nil {
 				return err
 			}
 			select {
@@ -336,6 +341,10 @@ func (v *stateService) ReadStream(stream grpc.BidiStreamingServer[keelstatepb.Re
 			go func() {
 				defer v.s.receivers.Done()
 				defer func() { <-slots }()
+				if len(group) > 1 {
+					v.answerShared(ctx, p, group)
+					return
+				}
 				v.answerRead(ctx, p, r, held, expected)
 			}()
 		}

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/keelstate/keelstate/broadcast/meta"
-	"github.com/keelstate/keelstate/cluster/transport"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/snapshot"
 )
@@ -63,16 +62,16 @@ func (r *Shard) storedFiles(m *snapshot.Manifest, peer snapshot.Source) *storedF
 
 // FetchFiles brings the files of a leader's snapshot here: from the leader, or, for
 // a move and with RebuildFromStore, from the object store as far as that has them. Where one does not
-// do, the other is tried; what has come stays.
+// do, the other is tried; what has come stays. o.Progress must be set.
 func (r *Shard) FetchFiles(ctx context.Context, m *snapshot.Manifest, peer snapshot.Source, dir string, o snapshot.FetchOptions) error {
 	leader := countedSource{peer, r.metrics.FetchedFrom(fromPeer)}
-	key := fetchKey{group: r.ID}
+	key, report := fetchKey{group: r.ID}, o.Progress
 	defer r.node.fetches.remove(func(k fetchKey) bool { return k == key })
 	fetch := func(src snapshot.Source) error {
 		progress := r.node.fetches.begin(key, m.Bytes(), r.metrics)
 		o.Progress = func(n int64, fetched bool) {
 			progress.note(n, fetched)
-			transport.ReportProgress(ctx, int(n)) // or the leader gives up on a fetch from the store
+			report(n, fetched)
 		}
 		return snapshot.Fetch(ctx, src, m, dir, o)
 	}
