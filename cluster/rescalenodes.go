@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster/internal/rescale"
@@ -39,10 +40,19 @@ func (n *Node) admitBound(ctx context.Context, s *system.System, v *meta.View, r
 		}
 	}
 	node := meta.FoundingNode{ID: rec.ID, RaftAddr: rec.RaftAddr}
-	if n.admitOne(ctx, s, node, a) == nil {
-		return nil
+	// The first calls may fail without cause: the transport remembers for a moment that it
+	// refused this disk, and a node that is admitted drops its connections.
+	for {
+		err := n.admitOne(ctx, s, node, a)
+		if err == nil {
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return err
+		case <-time.After(probePause):
+		}
 	}
-	return n.admitOne(ctx, s, node, a) // a node that is admitted drops the connection of that call
 }
 
 // checkRebuilt fails until a node is ready and its replicas vote.
