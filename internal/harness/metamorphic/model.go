@@ -89,6 +89,9 @@ func (m *Model) request(q *raftfsm.Request, rev base.Revision) Verdict {
 	if q.Epoch != m.Init.Epoch {
 		return m.office(base.ErrStaleEpoch, -1)
 	}
+	if m.straddles(q) {
+		return m.straddling(q, rev)
+	}
 	outside := func(g keygroup.Group) bool { return g < m.Init.Range.Lo || g >= m.Init.Range.Hi }
 	for i, p := range q.Preconditions {
 		if outside(p.Group) {
