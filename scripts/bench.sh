@@ -6,6 +6,8 @@
 #   writes   single writes and batches on three nodes, and the nodes' memory
 #   reads    linearizable reads and multi-gets on three nodes
 #   baseline writes and reads against the first release; only when named
+#   flights  the first release's flights job on its nodes and on this build's; only when
+#            named. FLIGHTS_ROWS (3000000) rows, repeating FLIGHTS_CSV (the example's file)
 #   ttl      writes with and without a TTL on three nodes
 #   ttldisk  disk use of one store after 10 million writes with a TTL
 #   broadcast  time until a broadcast write reaches all nodes and 1,000 watchers
@@ -23,7 +25,7 @@
 # Results are printed and kept in .bench/: results.jsonl, engine.txt, log.txt.
 #
 # Variables: SHARDS (4), CLIENTS (1,64,256), MODES (client,grpc), SECONDS_EACH
-# (5) of each measurement, ROUNDS (5) of resume and baseline, FILL_BYTES (1 GiB), NODE_MEMORY
+# (5) of each measurement, ROUNDS (5) of resume, baseline and flights, FILL_BYTES (1 GiB), NODE_MEMORY
 # (1GiB), LIMIT_SECONDS (1500) for everything but checkpoints, CHECKPOINT_SECONDS
 # (3000), CHECKPOINT_FLAGS (of `ksbench checkpoints`), KEELSTATE_PPROF=true for
 # profiles.
@@ -205,6 +207,43 @@ run_baseline() {
         END { for (run in now) print run, 100 * now[run] / was[run], "%" }' .bench/baseline.txt | sort | medians % baseline
 }
 
+# run_flights alternates between new clusters of both builds, and compares their reports.
+run_flights() {
+    [ "$linked" = debian ] || fail "the first release is built with Debian's RocksDB; add ROCKSDB=debian"
+    local rows=${FLIGHTS_ROWS:-3000000} round tree node_binary rate order=(.deps/baseline .)
+    [[ $rows =~ ^[1-9][0-9]*$ ]] || fail "FLIGHTS_ROWS must be a positive number, not '$rows'"
+    build/baseline.sh
+    awk -v rows="$rows" 'NR == 1 { print; next } { line[n++] = $0 } END { for (i = 0; i < rows; i++) print line[i % n] }' \
+        "${FLIGHTS_CSV:-examples/flights/testdata/flights-20k.csv}" >.bench/flights.csv
+    part flights "rows per second of this build divided by those of the first release, $rows rows, $shards shards, $rounds rounds"
+    rm -f .bench/flights.txt .bench/flights-first.csv
+    for round in $(seq "$rounds"); do
+        for tree in "${order[@]}"; do
+            # shellcheck disable=SC2034 # start_node reads it
+            node_binary=$tree/bin/keelstate-node cluster_is_up=""
+            fresh
+            bounded .deps/baseline/bin/flights --endpoints "$endpoints" --input .bench/flights.csv --report .bench/flights-report.csv \
+                2>.bench/flights.log || fail "the job failed: $(tail -n 3 .bench/flights.log)"
+            [ -e .bench/flights-first.csv ] || cp .bench/flights-report.csv .bench/flights-first.csv
+            cmp .bench/flights-first.csv .bench/flights-report.csv || fail "the report from $node_binary differs from the first one"
+            rate=$(sed -n 's|.* rows counted in .* s, \([0-9]*\) rows/s.*|\1|p' .bench/flights.log)
+            [ -n "$rate" ] || fail "the job printed no rate; see .bench/flights.log"
+            echo "$round $tree $rate rows/s, $(node_cpu_seconds) s of node CPU" | tee -a .bench/flights.txt
+        done
+        order=("${order[1]}" "${order[0]}")
+    done
+    cluster_is_up=""
+    rm .bench/flights.csv
+    awk '{ if ($2 == ".") now[$1] = $3; else was[$1] = $3 }
+        END { for (r in now) print "Benchmark/flights", r, 100 * now[r] / was[r], "%" }' .bench/flights.txt | medians % flights
+}
+
+node_cpu_seconds() {
+    local i
+    for i in 1 2 3; do cat "/proc/$(node_pid "$i")/stat"; done |
+        awk -v hz="$(getconf CLK_TCK)" '{ ticks += $14 + $15 } END { printf "%.1f", ticks / hz }'
+}
+
 run_ttl() {
     fresh
     part ttl "three nodes, $shards shards, 64 clients, single writes and batches of 100"
@@ -268,7 +307,7 @@ run_checkpoints() {
 parts=("$@")
 [ "${#parts[@]}" -gt 0 ] || parts=(engine log writes reads ttl ttldisk broadcast resume restart checkpoints)
 for p in "${parts[@]}"; do
-    case $p in engine | log | writes | reads | baseline | ttl | ttldisk | broadcast | resume | restart | checkpoints | checkpoint | modes | rollback | restore | catchup | rescale) ;; *) usage ;; esac
+    case $p in engine | log | writes | reads | baseline | flights | ttl | ttldisk | broadcast | resume | restart | checkpoints | checkpoint | modes | rollback | restore | catchup | rescale) ;; *) usage ;; esac
 done
 
 needs_nodes=""
