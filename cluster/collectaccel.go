@@ -5,6 +5,7 @@ import (
 
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/internal/accel"
+	"github.com/keelstate/keelstate/internal/tuning"
 )
 
 var (
@@ -13,10 +14,12 @@ var (
 	cacheWriteBacksDesc = gauge("keelstate_state_cache_write_backs_total", "Batches that the state cache has written back.")
 	cacheWritesDesc     = prometheus.NewDesc("keelstate_state_cache_writes_total",
 		"Engine writes by result: hit (coalesced with a pending write), miss, or through (not cached).", []string{"group", "result"}, nil)
+	adaptationsDesc = prometheus.NewDesc("keelstate_store_adaptations_total",
+		"Automatic changes of a state's memtable or filter.", []string{"group", "switch"}, nil)
 )
 
 func describeAccelerations(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{cacheBytesDesc, cacheBypassedDesc, cacheWriteBacksDesc, cacheWritesDesc} {
+	for _, d := range []*prometheus.Desc{cacheBytesDesc, cacheBypassedDesc, cacheWriteBacksDesc, cacheWritesDesc, adaptationsDesc} {
 		ch <- d
 	}
 }
@@ -24,9 +27,13 @@ func describeAccelerations(ch chan<- *prometheus.Desc) {
 // collectAccelerations reports zeros for an engine that has none.
 func collectAccelerations(ch chan<- prometheus.Metric, store engine.Store, group string) {
 	var st accel.CacheStats
+	var memtables, filters uint64
 	if s, ok := store.(*accel.Store); ok {
 		st = s.CacheStats()
+		memtables, filters = s.Adaptations()
 	}
+	ch <- prometheus.MustNewConstMetric(adaptationsDesc, prometheus.CounterValue, float64(memtables), group, tuning.Memtable)
+	ch <- prometheus.MustNewConstMetric(adaptationsDesc, prometheus.CounterValue, float64(filters), group, tuning.Filter)
 	ch <- prometheus.MustNewConstMetric(cacheBytesDesc, prometheus.GaugeValue, float64(st.Bytes), group)
 	ch <- prometheus.MustNewConstMetric(cacheBypassedDesc, prometheus.GaugeValue, b2f(st.Bypassed), group)
 	ch <- prometheus.MustNewConstMetric(cacheWriteBacksDesc, prometheus.CounterValue, float64(st.WriteBacks), group)

@@ -32,6 +32,7 @@ const (
 	methodExpiry        = uint8(18)
 	methodRescale       = uint8(19)
 	methodReadIndex     = uint8(21)
+	methodExplain       = uint8(24)
 )
 
 // answerPoll answers the term polls of other nodes from memory.
@@ -90,6 +91,7 @@ func (n *Node) openTransport() error {
 	t.Handle(methodIntroduce, n.witness.serve)
 	t.Handle(methodLockVersion, n.serveLockVersion)
 	t.Handle(methodRescale, n.serveRescale)
+	t.Handle(methodExplain, n.serveExplain)
 	n.serveAdmin()
 	return nil
 }

@@ -259,6 +259,7 @@ func (r *replica) check(v *meta.View) {
 	}
 	r.replaceBloatedSnapshot()
 	r.checkExpiry()
+	r.checkTuning()
 	r.load.sample(r.machine.Header(), time.Now())
 	r.checkReshaping(v)
 	if !r.alone && r.lag.level.Load() && r.ready() == "" {

@@ -150,6 +150,9 @@ func New(b Backend, o Options) (*Server, error) {
 	if m, ok := b.(maintainer); ok {
 		keelstatepb.RegisterMaintenanceServer(s.grpc, &maintenanceService{backend: m})
 	}
+	if t, ok := b.(tuner); ok {
+		keelstatepb.RegisterTuningServer(s.grpc, &tuningService{backend: t})
+	}
 	if r, ok := b.(rescaler); ok {
 		keelstatepb.RegisterRescaleServer(s.grpc, &rescaleService{backend: r})
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/ttl"
+	"github.com/keelstate/keelstate/internal/tuning"
 )
 
 // Cluster is the record of the cluster itself.
@@ -130,6 +131,8 @@ type Declaration struct {
 	// Schema needs VersionStateModel. It holds the codec version that clients see;
 	// CodecVersion is the one that shards see, and does not change.
 	Schema string `json:"schema,omitempty"`
+	// Tuning needs VersionTuning. Shards do not log it.
+	Tuning tuning.Switches `json:"tuning,omitzero"`
 	// DroppedMs is the system time of the drop; 0 while the state is declared.
 	DroppedMs uint64 `json:"dropped_ms,omitempty"`
 

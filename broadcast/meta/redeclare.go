@@ -57,6 +57,10 @@ func redeclare(v *View, have, want *Declaration) (txn broadcast.Txn, decl *Decla
 	if err := checkSchemaRoom(v, len(next.Schema)-len(have.Schema)); err != nil {
 		return txn, nil, err
 	}
+	return replaceState(have, next)
+}
+
+func replaceState(have *Declaration, next Declaration) (txn broadcast.Txn, decl *Declaration, err error) {
 	if next == *have {
 		return txn, have, nil
 	}

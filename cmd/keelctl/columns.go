@@ -46,6 +46,8 @@ var columns = map[string]string{
 	"state declare":       stateColumns + " created",
 	"state watermark":     "keyspace atLeast",
 	"state list":          stateColumns,
+	"state explain":       explainColumns,
+	"state set":           "keyspace name cache memtable filter merge compression",
 	"state drop":          "keyspace name id stateKind shards keys more",
 	"value get":           valueColumns,
 	"value set":           writtenColumns,

@@ -14,8 +14,8 @@ import (
 )
 
 func (a *app) stateCommand() *cobra.Command {
-	c := &cobra.Command{Use: "state", Short: "Declare, list and drop states", Example: "  keelctl state list"}
-	c.AddCommand(a.stateDeclare(), a.stateList(), a.stateDrop(), a.stateWatermark())
+	c := &cobra.Command{Use: "state", Short: "Declare, list, tune and drop states", Example: "  keelctl state list"}
+	c.AddCommand(a.stateDeclare(), a.stateList(), a.stateExplain(), a.stateSet(), a.stateDrop(), a.stateWatermark())
 	return c
 }
 

@@ -69,12 +69,15 @@ func (s *Store) createFamily(f *family, options *grocksdb.Options) error {
 
 // dropFamily drops the column family. The caller then unpublishes and retires f.
 func (s *Store) dropFamily(f *family) error {
+	s.altering.Lock()
+	defer s.altering.Unlock()
 	if err := s.failed(); err != nil {
 		return err
 	}
 	if err := s.db.DropColumnFamily(f.handle); err != nil {
 		return s.manifestFailed(classify(err))
 	}
+	f.dropped = true
 	C.ks_family_detach(s.c, f.ref)
 	return nil
 }

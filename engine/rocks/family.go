@@ -97,6 +97,10 @@ type family struct {
 	// droppedAt is the number of the newest view that may still read the family
 	// after it was dropped; guarded by Store.mu.
 	droppedAt uint64
+	// dropped is guarded by Store.altering.
+	dropped bool
+	// compression is the setting that Tune applied last.
+	compression string
 }
 
 // families is an immutable set of open families.

@@ -81,6 +81,16 @@ void ks_family_set_use(ks_family* f, uint8_t use);
 void ks_family_set_horizon(ks_family* f, uint64_t horizon);
 void ks_family_set_filter(ks_family* f, uint8_t mode);
 
+// See tuning.Usage. Taking the counts resets them.
+typedef struct {
+  uint64_t gets, prefix_scans, absent, ordered_scans;
+} ks_usage;
+ks_usage ks_family_take_usage(ks_family* f);
+// Whether the newest memtable is a hash table.
+int ks_family_is_hashed(ks_family* f);
+// One line per file: level, raw bytes, data bytes, filter bytes, codec. The caller frees it.
+ks_status ks_family_tables(ks_family* f, char** text);
+
 // Replaces the content of a write batch with the operations of an engine.Batch.
 // Fails if there is a background error.
 ks_status ks_unpack_batch(ks_store* s, const char* packed, size_t len, rocksdb_writebatch_t* batch);

@@ -99,6 +99,7 @@ struct ks_driver : keelstate::Counted {
 struct ks_family : keelstate::Counted {
   ks_family_options options;
   const std::shared_ptr<keelstate::Switches> switches = std::make_shared<keelstate::Switches>();
+  mutable std::atomic<uint64_t> gets{0}, prefix_scans{0}, absent{0}, ordered_scans{0};  // see ks_usage
   // Both are borrowed from grocksdb.
   rocksdb::DB* db = nullptr;
   rocksdb::ColumnFamilyHandle* handle = nullptr;

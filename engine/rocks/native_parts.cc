@@ -53,7 +53,9 @@ class Memtables : public rocksdb::MemTableRepFactory {
   rocksdb::MemTableRep* CreateMemTableRep(const rocksdb::MemTableRep::KeyComparator& cmp,
                                           rocksdb::Allocator* allocator, const rocksdb::SliceTransform* prefix,
                                           rocksdb::Logger* logger) override {
-    if (prefix != nullptr && switches_->use.load(std::memory_order_relaxed) == kPoint) {
+    const bool hashed = prefix != nullptr && switches_->use.load(std::memory_order_relaxed) == kPoint;
+    switches_->hashed.store(hashed);
+    if (hashed) {
       return hash_->CreateMemTableRep(cmp, allocator, prefix, logger);
     }
     return skip_.CreateMemTableRep(cmp, allocator, prefix, logger);
@@ -78,7 +80,8 @@ class Filters : public rocksdb::FilterPolicy {
   const char* Name() const override { return "keelstate.filters.v1"; }
   const char* CompatibilityName() const override { return bloom_->CompatibilityName(); }
   rocksdb::FilterBitsBuilder* GetBuilderWithContext(const rocksdb::FilterBuildingContext& context) const override {
-    if (switches_->filter.load(std::memory_order_relaxed) == kFilterNone) return nullptr;
+    const uint8_t mode = switches_->filter.load(std::memory_order_relaxed);
+    if (mode == kFilterNone || (mode == kFilterUpper && context.is_bottommost)) return nullptr;
     return bloom_->GetBuilderWithContext(context);
   }
   rocksdb::FilterBitsReader* GetFilterBitsReader(const Slice& contents) const override {

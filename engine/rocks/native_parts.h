@@ -19,7 +19,7 @@ namespace keelstate {
 enum Use : uint8_t { kScanned = 0, kPoint = 1 };
 
 // Numbers of rocks.FilterMode.
-enum FilterMode : uint8_t { kFilterNone = 0, kFilterWholeKey = 1, kFilterPrefix = 2 };
+enum FilterMode : uint8_t { kFilterNone = 0, kFilterWholeKey = 1, kFilterPrefix = 2, kFilterUpper = 3 };
 
 // Numbers of engine.MergeKind.
 enum MergeKind : uint8_t {
@@ -39,6 +39,7 @@ struct Switches {
   std::atomic<uint8_t> use{kScanned};
   std::atomic<uint8_t> filter{kFilterNone};
   std::atomic<uint64_t> horizon{0};  // see engine.Expirer
+  std::atomic<bool> hashed{false};   // what the memtable factory chose last
 };
 
 // PrefixLength is the length of the prefix of a key: the group bytes and the

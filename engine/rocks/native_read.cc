@@ -105,6 +105,8 @@ void Position(const Family& f, rocksdb_snapshot_t* v, bool has_hi, ks_iter* it) 
   } else {
     it->it->Seek(it->lower);
   }
+  (ro.total_order_seek ? f.ordered_scans : f.prefix_scans)++;
+  if (!ro.total_order_seek && !it->it->Valid()) f.absent++;
 }
 
 }  // namespace
@@ -123,7 +125,11 @@ ks_status ks_get(ks_family* ref, rocksdb_snapshot_t* v, int persisted, const cha
     Status st = f.db->Get(ro, f.handle, Slice(key, key_len), &value);
     *found = st.ok() ? 1 : 0;
     *value_len = value.size();
-    if (st.IsNotFound()) return OK();
+    f.gets++;
+    if (st.IsNotFound()) {
+      f.absent++;
+      return OK();
+    }
     if (st.ok() && value.size() > 0 && value.size() <= cap) std::memcpy(buf, value.data(), value.size());
     return FromRocks(st);
   });
@@ -140,11 +146,14 @@ ks_status ks_multi_get(ks_family* ref, rocksdb_snapshot_t* v, const char* keys, 
     std::vector<PinnableSlice> values(n);
     std::vector<Status> st(n);
     f.db->MultiGet(ro, f.handle, n, k.data(), values.data(), st.data(), false);
+    f.gets += n;
     size_t need = 4 * n;
     for (size_t i = 0; i < n; i++) {
       if (st[i].ok()) {
         need += values[i].size();
-      } else if (!st[i].IsNotFound()) {
+      } else if (st[i].IsNotFound()) {
+        f.absent++;
+      } else {
         return FromRocks(st[i]);
       }
     }

@@ -40,6 +40,8 @@ type Store struct {
 	// (RO1). It is taken before the writer's lock.
 	flushing sync.Mutex
 	writer   writer
+	// altering keeps a family from being dropped while its options change. It is taken last.
+	altering sync.Mutex
 
 	mu struct {
 		sync.Mutex

@@ -12,13 +12,14 @@ const (
 )
 
 // bypass turns the cache off while few writes find their key in it. It is guarded by
-// Store.writing, except that anyone may call active.
+// Store.writing, except for its atomic fields.
 type bypass struct {
 	ops, hits int
 	remaining atomic.Int64
+	disabled  atomic.Bool // a state has its cache switch on
 }
 
-func (b *bypass) active() bool { return b.remaining.Load() > 0 }
+func (b *bypass) active() bool { return b.remaining.Load() > 0 && !b.disabled.Load() }
 
 // skip reports whether a batch of n writes bypasses the cache.
 func (b *bypass) skip(n int) bool {

@@ -1,6 +1,6 @@
 // Package accel wraps a storage engine with a write-back cache. Batches collect in a
 // pending epoch, which keeps one entry per key. Reads and scans overlay the epoch on the
-// engine. See docs/accelerations.md.
+// engine. The package also applies the switches of each state. See docs/accelerations.md.
 //
 // It must not know Raft, the state layouts or any implementation of the engine.
 //

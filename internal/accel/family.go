@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/keelstate/keelstate/engine"
+	"github.com/keelstate/keelstate/internal/tuning"
 )
 
 // family is what a store knows about one family of the engine.
@@ -14,6 +15,12 @@ type family struct {
 	// cached counts the writes that went into an epoch, and coalesced those of them that
 	// found their key there.
 	cached, coalesced atomic.Uint64
+
+	// These are guarded by Store.tuning.
+	switches tuning.Switches
+	advisor  tuning.Advisor
+	// These tell the writer that the cache switch or the merge switch is off.
+	uncached, folding atomic.Bool
 }
 
 // families is replaced, never changed.
@@ -23,7 +30,7 @@ func (s *Store) loadFamilies() {
 	old, next := *s.families.Load(), families{}
 	for id, o := range s.Families() {
 		if next[id] = old[id]; next[id] == nil {
-			next[id] = &family{id: id, options: o}
+			next[id] = &family{id: id, options: o, advisor: tuning.Advisor{Collection: o.Use == engine.UseScanned}}
 		}
 	}
 	s.families.Store(&next)
@@ -39,7 +46,7 @@ func (fs families) accept(b *engine.Batch) bool {
 		if f == nil || f.id != id {
 			f = fs[id]
 		}
-		if f == nil || kind == engine.OpDeleteRange {
+		if f == nil || f.uncached.Load() || kind == engine.OpDeleteRange {
 			return errWriteThrough
 		}
 		folds := kind == engine.OpMerge || kind == engine.OpPut && f.options.Merge != engine.MergeNone

@@ -38,6 +38,11 @@ type Store struct {
 	// could count merge operands twice.
 	broken error
 
+	// tuning serializes Configure, Adapt and Explain. The writer never takes it.
+	tuning  sync.Mutex
+	folding atomic.Bool // a state has its merge switch off
+
+	memtableChanges, filterChanges           atomic.Uint64
 	hits, misses, writtenThrough, writeBacks atomic.Uint64
 }
 
@@ -53,6 +58,12 @@ func newStore(d *Driver, below engine.Store) *Store {
 
 // Write implements engine.Store.
 func (s *Store) Write(b *engine.Batch) error {
+	if s.folding.Load() {
+		var err error
+		if b, err = s.foldOperands(b); err != nil {
+			return err
+		}
+	}
 	if b.Len() == 0 {
 		return s.below.Write(b)
 	}

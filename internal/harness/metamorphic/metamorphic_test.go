@@ -128,8 +128,9 @@ func drawVariant(t *rapid.T, d engine.Driver) metamorphic.Variant {
 	v.Options.MaxBatchBytes = rapid.SampledFrom([]int{0, 1, 500}).Draw(t, "batch bytes")
 	for range rapid.IntRange(1, 6).Draw(t, "stages") {
 		v.Stages = append(v.Stages, metamorphic.Stage{
-			Entries: rapid.IntRange(1, 12).Draw(t, "entries"),
-			After:   metamorphic.Event(rapid.IntRange(0, int(metamorphic.Events)-1).Draw(t, "event")),
+			Entries:  rapid.IntRange(1, 12).Draw(t, "entries"),
+			After:    metamorphic.Event(rapid.IntRange(0, int(metamorphic.Events)-1).Draw(t, "event")),
+			Switches: rapid.Uint64().Draw(t, "switches"),
 		})
 	}
 	return v

@@ -48,6 +48,8 @@ func (e Event) String() string {
 type Stage struct {
 	Entries int
 	After   Event
+	// Switches selects the states' switches during the stage; 0 leaves all on auto.
+	Switches uint64
 }
 
 // Variant is one way to run a log. Stages repeat until the log is at its end.
@@ -92,7 +94,7 @@ func Run(v Variant, log *Log, dir string, after func(applied int, m *raftfsm.Mac
 	err := r.open()
 	for i := 0; err == nil && r.done < len(log.Steps); i++ {
 		s := v.Stages[i%len(v.Stages)]
-		if err = r.apply(s.Entries); err != nil {
+		if err = errors.Join(r.retune(s.Switches), r.apply(s.Entries)); err != nil {
 			break
 		}
 		if err = r.event(s.After); err != nil {
