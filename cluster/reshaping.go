@@ -175,11 +175,11 @@ func (r *replica) settleRange(h *raftfsm.Header) error {
 	if err != nil {
 		return err
 	}
-	newest, _, _, err := r.snaps.newest()
+	all, err := r.snaps.list()
 	if err != nil {
 		return err
 	}
-	if !merged && h.Epoch == r.openedEpoch && newest != nil && newest.Index > h.RangeIndex {
+	if !merged && h.Epoch == r.openedEpoch && len(all) > 0 && all[len(all)-1].Raft.Index > h.RangeIndex {
 		return nil // done before a restart
 	}
 	if err := r.trim(h); err != nil && r.Ctx.Err() == nil {
@@ -196,11 +196,31 @@ func (r *replica) settleRange(h *raftfsm.Header) error {
 		return fmt.Errorf("another snapshot is being taken: %w", base.ErrNotReady)
 	}
 	defer r.snapping.Store(false)
-	if !merged {
-		_, err := r.takeSnapshot(r.Ctx, r.node.opts.LogKeepBytes)
+	if merged {
+		err = r.CutLogThrough(h.RangeIndex)
+	} else {
+		_, err = r.takeSnapshot(r.Ctx, r.node.opts.LogKeepBytes)
+	}
+	if err != nil {
 		return err
 	}
-	return r.CutLogThrough(h.RangeIndex)
+	return r.snaps.keepOnlyNewest(h.RangeIndex)
+}
+
+// keepOnlyNewest removes the older snapshots, if the newest is after an index. A quiet shard
+// would keep them for ever. A peer that is fetching one starts again with the newest.
+func (s *snapStore) keepOnlyNewest(after uint64) error {
+	all, err := s.list()
+	if err != nil {
+		return err
+	}
+	if len(all) == 0 || all[0].Raft.Index <= after {
+		return fmt.Errorf("there is no snapshot after entry %d yet: %w", after, base.ErrNotReady)
+	}
+	for _, m := range all[1:] {
+		err = errors.Join(err, s.remove(filepath.Join(s.snapshots(), m.Raft.ID)))
+	}
+	return err
 }
 
 func (r *replica) trim(h *raftfsm.Header) error {
