@@ -67,7 +67,7 @@ runtests := $(GO) run ./internal/ci/runtests
 jepsen_run = bin/keelstate-jepsen run $(if $(SEED),--seed $(SEED)) --revision "$$(git describe --always --dirty --abbrev=12)"
 
 .PHONY: help deps tools build node keelctl flights harness jepsen soak rocksdb-release check test test-long unit race stress chaos mutants \
-  meta crash compat compat-short fuzz bench demo up down status lint golangci proto proto-check fmt vet clean
+  meta crash rescale compat compat-short fuzz bench demo up down status lint golangci proto proto-check fmt vet clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-16s %s\n", $$1, $$2}' $(firstword $(MAKEFILE_LIST))
@@ -76,7 +76,8 @@ help: ## list the targets
 deps: ## install what the build needs and the machine lacks
 	@build/deps.sh
 
-tools: deps ## install the test tools into .deps/bin, once (versitygw, golangci-lint)
+tools: deps ## install the test tools into .deps/bin, once (versitygw, golangci-lint), and sst_dump
+	@build/deps.sh rocksdb-tools
 	@GO="$(GO)" build/tools.sh
 	@GO="$(GO)" build/golangci.sh
 
@@ -128,6 +129,10 @@ meta: deps ## random operations against a model
 crash: deps ## tests that crash or kill what they test
 	@$(runtests) -stages crash
 
+rescale: ## 3, 5, 4 and 3 real nodes with splits, merges, moves and kills, checked
+	@build/deps.sh rocksdb-tools
+	$(GO) test ./internal/harness/crashtest -run TestCrashWhileRescaling -count=1 -timeout 30m -v -long
+
 compat: deps ## compatibility with commit 2684d80, including a rolling upgrade under load
 	@$(runtests) -stages compat -long
 
@@ -143,7 +148,7 @@ fuzz: deps ## run each fuzz target for FUZZTIME
 jepsen: node keelctl harness ## real nodes under faults, judged: DURATION= SEED= ARGS= (docs/jepsen.md)
 	@$(jepsen_run) --duration $(DURATION) $(ARGS)
 
-sim: deps ## the cluster in simulated time, an hour for each seed: SEEDS=1-20 KIND=storms|days|mixed|weeks|rollbacks HOURS=1
+sim: deps ## the cluster in simulated time, an hour for each seed: SEEDS=1-20 KIND=storms|days|mixed|weeks|rollbacks|rescales HOURS=1
 	$(GO) test ./internal/harness/sim/steps -run 'TestSteps|TestCheckpoints$$|TestRollbacks$$' -count=1 -timeout 0 -v -steps.seeds 50 -steps.checkpoint-seeds 500 -steps.rollback-seeds 100
 	$(GO) test ./internal/harness/sim -run TestSimulation -count=1 -timeout 0 -v -sim.kind $(KIND) -sim.seeds $(SEEDS) -sim.hours $(HOURS)
 
@@ -158,7 +163,7 @@ mutants: deps ## plant bugs and see who finds them: ARGS= (jepsen/mutants/RESULT
 bench: deps ## run the benchmarks of docs/benchmarks.md
 	@$(rocksdb_env) ROCKSDB_BUILD=$(rocksdb) scripts/bench.sh $(ARGS)
 
-demo: deps ## three nodes, the flights job, a killed leader, the right answer
+demo: deps ## three nodes, the flights job, a killed leader, a new node, a split, the right answer
 	@scripts/demo.sh $(ARGS)
 
 up: deps ## start three nodes on loopback for play

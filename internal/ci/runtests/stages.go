@@ -18,6 +18,9 @@ import (
 // crashTests matches the tests of the stage "crash".
 const crashTests = "^Test(Crash|Kill)"
 
+// ownStageTests matches the tests that the stages unit and race leave to others.
+const ownStageTests = crashTests + "|" + compatTests + "|^TestRescaleChaos$"
+
 // stage is one part of the run.
 type stage struct {
 	name  string
@@ -56,6 +59,7 @@ func stages() []stage {
 		{"compat", "data and interfaces of the released version", 8 * time.Minute, true, runCompat, nil},
 		{"chaos", "simulated clusters, and real ones under faults", 8 * time.Minute, true, runChaos, nil},
 		{"demo", "three nodes, the flights job, a killed leader", 6 * time.Minute, true, runDemo, nil},
+		{"rescale", "rescale operations with a fault at every step", 60 * time.Minute, false, runRescale, nil},
 		{"fuzz", "each fuzz target for a while", 60 * time.Minute, false, runFuzz, nil},
 	}
 }
@@ -86,7 +90,7 @@ func runUnit(ctx context.Context, r *runner) tally {
 	if err != nil {
 		return failure("unit", "go list", err.Error())
 	}
-	return r.goTest(ctx, "unit", pkgs, "-skip", crashTests+"|"+compatTests, "-parallel", clustersAtOnce)
+	return r.goTest(ctx, "unit", pkgs, "-skip", ownStageTests, "-parallel", clustersAtOnce)
 }
 
 func racePackages(ctx context.Context, r *runner) ([]string, error) {
@@ -103,7 +107,7 @@ func runRace(ctx context.Context, r *runner) tally {
 	if err != nil {
 		return failure("race", "go list", err.Error())
 	}
-	return r.goTest(ctx, "race", pkgs, "-race", "-skip", crashTests+"|"+compatTests)
+	return r.goTest(ctx, "race", pkgs, "-race", "-skip", ownStageTests)
 }
 
 func runMeta(ctx context.Context, r *runner) tally {
@@ -154,6 +158,13 @@ func runChaos(ctx context.Context, r *runner) tally {
 	// shows what no user would see.
 	t.add(r.goTest(ctx, "chaos", pkgs, "-count=1", "-p", "1", "-run", crashTests))
 	return t
+}
+
+func runRescale(ctx context.Context, r *runner) tally {
+	if err := os.Setenv("KEELSTATE_LONG", "1"); err != nil {
+		return failure("rescale", "selecting the long schedules", err.Error())
+	}
+	return r.goTest(ctx, "rescale", []string{"./internal/harness/crashtest"}, "-count=1", "-parallel", clustersAtOnce, "-run", "^Test(RescaleChaos|CrashWhileRescaling)$")
 }
 
 func runDemo(ctx context.Context, r *runner) tally {

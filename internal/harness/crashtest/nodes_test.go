@@ -24,6 +24,9 @@ import (
 
 var long = flag.Bool("long", os.Getenv("KEELSTATE_LONG") != "", "longer runs")
 
+// replication is the default replication factor.
+const replication = 3
+
 // binaries is the directory of what build made; removed by TestMain.
 var binaries string
 
@@ -264,7 +267,7 @@ func (c *nodes) agree() {
 		replicas[r.Shard]++
 	}
 	for shard, count := range replicas {
-		if count != len(c.n) {
+		if count != replication {
 			c.t.Errorf("shard %d: %d replicas answered", shard, count)
 		}
 	}
