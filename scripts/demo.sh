@@ -3,19 +3,20 @@
 #
 # Starts three nodes on free ports, counts 20,000 flights, kills the job itself
 # and starts it again, takes a checkpoint under load, kills the node that leads a
-# shard, starts that again, compares both reports with the expected answer and the
+# shard, starts that again, adds a fourth node, splits a shard and moves a replica,
+# compares both reports with the expected answer and the
 # replicas with each other, takes another checkpoint and verifies both. Then it wipes
 # all nodes, restores the second checkpoint into five new ones with twice the shards,
 # and compares again. Exits non-zero if anything differs. Everything is left in .demo/.
 #
 # Variables: RATE rows per second (1500), KILL_JOB_AT and KILL_NODE_AT rows
-# acknowledged (4000, 8000), DATA the folder of the input and the expected answer.
+# acknowledged (2000, 5000), DATA the folder of the input and the expected answer.
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 
 rate=${RATE:-1500}
-kill_job_at=${KILL_JOB_AT:-4000}
-kill_node_at=${KILL_NODE_AT:-8000}
+kill_job_at=${KILL_JOB_AT:-2000}
+kill_node_at=${KILL_NODE_AT:-5000}
 data=${DATA:-examples/flights/testdata} # flights-20k.csv and its expected answer
 airports=examples/flights/testdata/airports.csv
 rows=20000
@@ -186,6 +187,12 @@ await 60 "shards ${shards% } take writes again" resumed $shards
 say "demo: all its shards took writes again after $resumed_ms ms; starting $victim again"
 start_node "${victim#n}"
 
+start_node 4
+ctl node add "n4=127.0.0.1:$((raft + 4))" --wait 90s --quiet >/dev/null || fail "n4 could not be added"
+ctl shard split 1 --wait 90s --quiet >/dev/null || fail "shard 1 could not be split"
+ctl shard move 1 --to n4 --wait 90s --quiet >/dev/null || fail "shard 1 could not be moved"
+say "demo: added n4, split shard 1 and moved a replica of it there, by $(acked) rows"
+
 code=0
 wait "$job" || code=$?
 job=""
@@ -210,10 +217,10 @@ verdict "a second checkpoint completes" checkpoint "$dir/checkpoint-2.json"
 verdict "every object of the first checkpoint is sound" sound "$dir/checkpoint-1.json"
 verdict "every object of the second checkpoint is sound" sound "$dir/checkpoint-2.json"
 
-say "demo: wiping all three nodes"
+say "demo: wiping all four nodes"
 uri=$(text_of "$dir/checkpoint-2.json" uri)
-stop_nodes 1 2 3
-rm -rf "$dir/n1" "$dir/n2" "$dir/n3"
+stop_nodes 1 2 3 4
+rm -rf "$dir/n1" "$dir/n2" "$dir/n3" "$dir/n4"
 mkdir "$dir/before"
 mv "$dir/report.csv" "$dir/days.csv" "$dir/acks.csv" "$dir/before/"
 : >"$dir/acks.csv"
@@ -244,7 +251,7 @@ verdict "restored: a checkpoint completes" checkpoint "$dir/checkpoint-3.json"
 verdict "restored: every object of it is sound" sound "$dir/checkpoint-3.json"
 
 say
-say "rows                 $rows, each counted once, through a killed job and a killed node"
+say "rows                 $rows, each counted once, through a killed job, a killed node, a new node and a split"
 say "throughput           $((rows * 1000 / took)) rows/s over the whole run, throttled to $rate"
 say "checkpoints          $(of "$dir/checkpoint-2.json" newBytes) of $(of "$dir/checkpoint-2.json" fullBytes) bytes were new to the store in the second"
 say "restored after       $restored_ms ms: five nodes, eight shards"
