@@ -38,7 +38,8 @@ type chaos struct {
 	*rescaler
 	fault string
 	// injected counts by step. sweeps counts how often all steps of a kind have had their turn.
-	injected, sweeps map[string]int
+	// nextTurn is the sweep in which a step gets the fault again.
+	injected, sweeps, nextTurn map[string]int
 }
 
 func TestRescaleChaos(t *testing.T) {
@@ -48,7 +49,7 @@ func TestRescaleChaos(t *testing.T) {
 	for fault, mode := range map[string]string{"kill": "incremental", "pause": "changelog", "partition": "incremental", "abort": "changelog"} {
 		t.Run(fault, func(t *testing.T) {
 			t.Parallel()
-			c := &chaos{fault: fault, injected: map[string]int{}, sweeps: map[string]int{},
+			c := &chaos{fault: fault, injected: map[string]int{}, sweeps: map[string]int{}, nextTurn: map[string]int{},
 				rescaler: startRescaling(t, "node-failpoints", []string{"--fault-injection", "--checkpoint-mode", mode}, []string{"KEELSTATE_FAILPOINTS=" + smallLogs})}
 			cycle := strings.Fields(*chaosCycle)
 			c.underWorkloads(workload.Config{Rate: 5, Keys: 8, Timeout: 5 * time.Second}, func() {
@@ -86,11 +87,12 @@ func (c *chaos) disturbed(kind string) {
 			c.sweeps[kind]++
 			break
 		}
-		if c.injected[step] > c.sweeps[kind] {
+		if c.nextTurn[step] > c.sweeps[kind] {
 			s.release(controller)
 			continue
 		}
 		c.injected[step]++
+		c.nextTurn[step] = c.sweeps[kind] + 1
 		if c.fault == "abort" {
 			if c.abortAndRepeat(s, q, id) {
 				return

@@ -27,7 +27,7 @@ func init() {
 	})
 }
 
-// rescaling crashes one node or all during an operation, which must finish nevertheless.
+// rescaling crashes nodes during an operation, which must finish nevertheless.
 func rescaling(kind string, onLeader bool) func(*run) {
 	return func(c *run) {
 		c.loaded()
@@ -37,7 +37,7 @@ func rescaling(kind string, onLeader bool) func(*run) {
 		}
 		armed, skip := c.r.Perm(len(c.n)), 0
 		if !onLeader && c.r.IntN(2) == 0 {
-			armed = armed[:1]
+			armed = armed[:2] // a single one may skip the entry with a snapshot
 		}
 		q := r.request(kind)
 		s := r.stallSteps() // so that the request is answered before anybody crashes

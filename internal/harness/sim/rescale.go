@@ -86,7 +86,7 @@ func (w *world) drawOperation(t *cluster.Topology) cluster.RescaleRequest {
 	switch node, draw := t.Nodes[w.intN(len(t.Nodes))], w.intN(12); {
 	case node.State == string(meta.NodeDraining):
 		return cluster.RescaleRequest{Kind: meta.OperationUndrain, Node: node.ID}
-	case draw == 0:
+	case draw == 0 && w.cfg.Nodes > 4: // with four, no move would have a target
 		return cluster.RescaleRequest{Kind: meta.OperationDrain, Node: node.ID}
 	case draw == 1:
 		return cluster.RescaleRequest{Kind: meta.OperationRebalance}
