@@ -15,7 +15,7 @@ var (
 	cacheWritesDesc     = prometheus.NewDesc("keelstate_state_cache_writes_total",
 		"Engine writes by result: hit (coalesced with a pending write), miss, or through (not cached).", []string{"group", "result"}, nil)
 	adaptationsDesc = prometheus.NewDesc("keelstate_store_adaptations_total",
-		"Automatic changes of a state's memtable or filter.", []string{"group", "switch"}, nil)
+		"Automatic changes of a state's memtable or filter.", []string{"group", "what"}, nil)
 )
 
 func describeAccelerations(ch chan<- *prometheus.Desc) {
