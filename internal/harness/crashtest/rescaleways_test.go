@@ -24,6 +24,7 @@ func init() {
 		"cluster.members.demoted":        rescaling("move", true),
 		beforeStep:                       rescaling("split", true),
 		beforeDecide:                     rescaling("merge", true),
+		"cluster.transport.traffic":      atStart, // a running node would die before it confirms the arming
 	})
 }
 
