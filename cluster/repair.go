@@ -226,7 +226,7 @@ func (n *Node) purgeDropped(ctx context.Context, s *system.System, v *meta.View)
 	dropped := v.Dropped()
 	// A checkpoint that runs tells a restore which states were dropped behind its
 	// barriers; and a founding that restores has no shards yet that could tell.
-	if len(dropped) == 0 || v.RunningCheckpoint() != nil || founding(v) {
+	if len(dropped) == 0 || v.RunningCheckpoint() != nil || founding(v) || len(v.RunningRescales()) > 0 {
 		return nil
 	}
 	// A state may be forgotten only when no shard can still hold it: every
@@ -261,6 +261,11 @@ func (n *Node) purgeDropped(ctx context.Context, s *system.System, v *meta.View)
 	if len(ids) == 0 {
 		return nil
 	}
-	_, err = s.Update(ctx, func(v *meta.View) (broadcast.Txn, error) { return meta.PurgeDroppedTxn(v, ids), nil })
+	_, err = s.Update(ctx, func(now *meta.View) (broadcast.Txn, error) {
+		if now.NextOperationID() != v.NextOperationID() { // a new shard may have the states
+			return broadcast.Txn{}, nil
+		}
+		return meta.PurgeDroppedTxn(now, ids), nil
+	})
 	return err
 }

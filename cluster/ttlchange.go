@@ -1,9 +1,11 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -44,6 +46,35 @@ func (n *Node) spreadTTL(ctx context.Context, rev base.Revision) error {
 	if err != nil {
 		return err
 	}
+	for {
+		failure := n.spreadTTLOver(ctx, v, rev)
+		// A child that was split off before its parent logged the change has not been asked.
+		before := v
+		if v.Version() < meta.VersionRescale {
+			return failure
+		}
+		if v, err = n.system.Load().Sync(ctx); err != nil {
+			return cmp.Or[error](failure, &base.Error{Cause: base.ErrOutcomeUnknown, Ordinal: -1, Hint: fmt.Sprintf(
+				"the TTL is recorded, but the shard map could not be confirmed (%v); declare it again", err)})
+		}
+		if !reshapes(before) && !reshapes(v) && slices.EqualFunc(before.Shards(), v.Shards(), func(a, b *meta.Shard) bool { return a.ID == b.ID && a.Epoch == b.Epoch }) {
+			return failure
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(n.opts.CheckInterval / 10):
+		}
+	}
+}
+
+// reshapes reports whether a shard may differ from its record.
+func reshapes(v *meta.View) bool {
+	return slices.ContainsFunc(v.RunningRescales(), func(op *meta.Rescale) bool {
+		return slices.Contains([]string{meta.PhaseSplit, meta.PhaseStart, meta.PhaseFreeze, meta.PhaseThaw, meta.PhaseAbsorb}, op.Phase)
+	})
+}
+
+func (n *Node) spreadTTLOver(ctx context.Context, v *meta.View, rev base.Revision) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(spreadParallel)
 	for _, s := range v.Shards() {

@@ -234,3 +234,17 @@ func TestBusyShardIsSplitByPolicy(t *testing.T) {
 	})
 	r.verify()
 }
+
+func TestTTLIsChangedDuringSplitsAndMerges(t *testing.T) {
+	r := newRescaling(t, cluster.Options{Nodes: 1})
+	ttl := time.Hour
+	for _, req := range []node.RescaleRequest{{Kind: meta.OperationSplit, Shard: 1}, {Kind: meta.OperationMerge, Shard: 1, Other: 2}} {
+		before := len(r.shards())
+		r.begin(req)
+		for deadline := time.Now().Add(testcluster.Wait); len(r.shards()) == before && time.Now().Before(deadline); ttl += time.Minute {
+			_, err := keel.DeclareValue(t.Context(), r.client.Keyspace("rescale", keel.String.Type()).WithTTL(keel.TTL{Duration: ttl}), "expiring", keel.Int64)
+			r.must(err)
+		}
+	}
+	r.verify()
+}
