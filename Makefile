@@ -67,7 +67,7 @@ runtests := $(GO) run ./internal/ci/runtests
 jepsen_run = bin/keelstate-jepsen run $(if $(SEED),--seed $(SEED)) --revision "$$(git describe --always --dirty --abbrev=12)"
 
 .PHONY: help deps tools build node keelctl flights harness jepsen soak rocksdb-release check test test-long unit race stress chaos mutants \
-  meta crash rescale compat compat-short fuzz bench demo up down status lint golangci proto proto-check fmt vet clean
+  meta crash rescale compat compat-short fuzz bench bench-peers demo up down status lint golangci proto proto-check fmt vet clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-16s %s\n", $$1, $$2}' $(firstword $(MAKEFILE_LIST))

@@ -38,6 +38,7 @@ func TestEveryKindOfNewFileIsLinted(t *testing.T) {
 	heads := map[string]string{
 		"plain.go":      "package p",
 		"plain_test.go": "package p",
+		"nested/a.go":   "package nested",
 		"cgo.go":        "package p\n\nimport \"C\"",
 		"tagged.go":     "//go:build failpoints && !race\n\npackage p",
 		"script.go":     "//go:build ignore\n\npackage main",
@@ -45,6 +46,7 @@ func TestEveryKindOfNewFileIsLinted(t *testing.T) {
 	files := slices.Sorted(maps.Keys(heads))
 	heads["old.go"] = "package p"
 	tree := fstest.MapFS{"go.mod": {Data: []byte("module example.test/p\n\ngo 1.26\n")}}
+	tree["nested/go.mod"] = &fstest.MapFile{Data: []byte("module example.test/nested\n\ngo 1.26\n")}
 	for file, head := range heads {
 		tree[file] = &fstest.MapFile{Data: []byte(head + "\n\nfunc init() { func() error { return nil }() }\n")}
 	}

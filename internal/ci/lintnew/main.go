@@ -107,7 +107,7 @@ func (l linter) lintTarget(t target, files []string) ([]string, error) {
 		"--issues-exit-code=0", "--show-stats=false", "--output.json.path=stdout",
 	}
 	cmd := exec.Command(filepath.Join(l.repo, ".deps", "bin", "golangci-lint"), append(args, t.patterns(files)...)...)
-	cmd.Dir = l.root
+	cmd.Dir = filepath.Join(l.root, t.module)
 	// Cached results hold absolute paths, so checkouts must not share a cache.
 	cmd.Env = slices.Concat(cmd.Environ(), t.env(), []string{"GOLANGCI_LINT_CACHE=" + filepath.Join(l.root, ".deps", "golangci-cache")})
 	var stderr bytes.Buffer
@@ -127,6 +127,7 @@ func (l linter) lintTarget(t target, files []string) ([]string, error) {
 	}
 	var problems []string
 	for _, issue := range report.Issues {
+		issue.Pos.Filename = filepath.Join(t.module, issue.Pos.Filename)
 		// A compile error, even in an exempt file, hides all other problems.
 		if issue.FromLinter == "typecheck" || slices.Contains(files, issue.Pos.Filename) {
 			problems = append(problems, fmt.Sprintf("%s: %s (%s)", issue.Pos, issue.Text, issue.FromLinter))

@@ -17,6 +17,7 @@ type target struct {
 	cgo          bool
 	tags         string // comma-separated
 	script       string // a file tagged "ignore", which is a program of its own
+	module       string // the directory of the nearest go.mod
 }
 
 var platforms = []target{
@@ -47,6 +48,7 @@ func targetOf(root, file string) (target, error) {
 	}
 	for _, tags := range [][]string{nil, named} {
 		for _, t := range platforms {
+			t.module = moduleOf(root, file)
 			c := build.Default
 			c.GOOS, c.GOARCH, c.CgoEnabled, c.BuildTags = t.goos, t.goarch, t.cgo, tags
 			switch ok, err := c.MatchFile(filepath.Split(path)); {
@@ -64,6 +66,16 @@ func targetOf(root, file string) (target, error) {
 	return target{}, fmt.Errorf("%s builds on no known platform; add one to internal/ci/lintnew/targets.go", file)
 }
 
+func moduleOf(root, file string) string {
+	dir := filepath.Dir(file)
+	for ; dir != "."; dir = filepath.Dir(dir) {
+		if _, err := os.Stat(filepath.Join(root, dir, "go.mod")); err == nil {
+			break
+		}
+	}
+	return dir
+}
+
 func (t target) env() []string {
 	cgo := "0"
 	if t.cgo {
@@ -75,11 +87,11 @@ func (t target) env() []string {
 // patterns returns what the linter must load to see the files.
 func (t target) patterns(files []string) []string {
 	if t.script != "" {
-		return []string{t.script}
+		return []string{strings.TrimPrefix(t.script, t.module+"/")}
 	}
 	var dirs []string
 	for _, file := range files {
-		dirs = append(dirs, "./"+filepath.Dir(file))
+		dirs = append(dirs, "./"+filepath.Dir(strings.TrimPrefix(file, t.module+"/")))
 	}
 	slices.Sort(dirs)
 	return slices.Compact(dirs)
