@@ -129,7 +129,9 @@ func (r *replica) leadRescale(ctx context.Context, q rescale.Request) (reply res
 			err = r.TransferTo(ctx, rec.PreferredLeader)
 		}
 	case rescale.VerbConfirm:
-		_, err = r.ReadIndex(ctx)
+		if _, err = r.ReadIndex(ctx); err == nil {
+			_, err = r.ttlClock() // a new leader's clock is not set before
+		}
 		reply.ClockMs = leadership.Clock.NowMs()
 	case rescale.VerbSplit:
 		_, err = r.Command(ctx, raftfsm.AppendSplit(nil, raftfsm.Split{Epoch: s.Epoch, At: keygroup.Group(s.At), Child: s.Right}))

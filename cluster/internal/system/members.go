@@ -117,7 +117,9 @@ func (s *System) CheckJoined(ctx context.Context, v *meta.View, node base.NodeID
 
 // CheckLeft fails until the committed configuration gives a draining node no vote.
 func (s *System) CheckLeft(ctx context.Context, node base.NodeID) error {
-	s.changingMembers.Lock() // a promotion that was decided before the drain ends first
+	if !s.changingMembers.TryLock() { // a promotion that was decided before the drain ends first
+		return fmt.Errorf("the voters of the system group are being changed: %w", base.ErrNotReady)
+	}
 	votes := s.serverOn(node).Suffrage == raft.Voter
 	s.changingMembers.Unlock()
 	if votes {
