@@ -68,3 +68,22 @@ func TestStateCacheOnAFullDisk(t *testing.T) {
 	}
 	must(t, s.Close())
 }
+
+// Releasing a snapshot can make RocksDB rewrite files that a checkpoint has uploaded.
+func TestStateCacheTakesASnapshotOnlyForViews(t *testing.T) {
+	s, err := accel.NewDriver(newTestDriver(t, Options{}), 1<<20).Open(t.TempDir())
+	must(t, err)
+	defer func() { must(t, s.Close()) }()
+	before := s.Stats().NativeObjects
+	put(t, s, engine.MetaFamily, "a", "1")
+	get(t, s, engine.MetaFamily, "b")
+	collectKeys(s, engine.MetaFamily, nil, nil)
+	for views := range int64(3) {
+		if got := s.Stats().NativeObjects - before; got != min(views, 1) {
+			t.Errorf("%d snapshots after %d views", got, views)
+		}
+		v, err := s.NewView()
+		must(t, err)
+		v.Close()
+	}
+}

@@ -145,9 +145,10 @@ func (w watched) TryWrite(b *engine.Batch) error {
 func TestEpochIsOneBatch(t *testing.T) {
 	s := openStore(t, newDriver(t, 1<<20)).(*Store)
 	var sizes []int
+	var open engine.View
 	s.writer = watched{s.writer, func(b *engine.Batch) error {
 		sizes = append(sizes, b.Len())
-		if counted(t, s.below) != 100 || counted(t, s) != 100 {
+		if counted(t, s.below) != 100 || counted(t, open) != 100 {
 			t.Error("wrong count during the write-back")
 		}
 		return nil
@@ -155,6 +156,9 @@ func TestEpochIsOneBatch(t *testing.T) {
 	for n := range 100 {
 		must(t, count(s, n+1))
 	}
+	open, err := s.NewView()
+	must(t, err)
+	defer open.Close()
 	must(t, s.Flush())
 	if !slices.Equal(sizes, []int{2}) {
 		t.Errorf("the engine got batches of %v writes, want one of 2", sizes)
@@ -165,12 +169,14 @@ func TestFailedWriteBackIsNotRepeated(t *testing.T) {
 	s, failure := openStore(t, newDriver(t, 1<<20)).(*Store), errors.New("injected")
 	s.writer = watched{s.writer, func(*engine.Batch) error { return failure }}
 	must(t, count(s, 1))
-	for _, err := range []error{s.Flush(), s.Flush(), count(s, 2)} {
+	first := s.Flush()
+	_, _, read := s.Get(sums, key(0))
+	for _, err := range []error{first, read, s.Flush(), count(s, 2)} {
 		if !errors.Is(err, failure) {
 			t.Errorf("got %v, want the failure", err)
 		}
 	}
-	if counted(t, s) != 1 || counted(t, s.below) != 1 {
+	if counted(t, s.below) != 1 {
 		t.Error("the count changed")
 	}
 }
@@ -258,5 +264,20 @@ func TestCase_B63_StoresShareOneCacheBudget(t *testing.T) {
 	}
 	if used, budget := d.Memory(); used < budget*9/10 {
 		t.Errorf("only %d of %d bytes are charged", used, budget)
+	}
+}
+
+func TestReadsBesideAWriteBackCountOperandsOnce(t *testing.T) {
+	s := openStore(t, newDriver(t, 1<<20)).(*Store)
+	for n := 1; n <= 500; n++ {
+		must(t, count(s, n))
+		done := make(chan error, 1)
+		go func() { done <- s.WriteBack() }()
+		for range 10 {
+			if got := counted(t, s); got != n {
+				t.Errorf("count %d, want %d", got, n)
+			}
+		}
+		must(t, <-done)
 	}
 }

@@ -5,8 +5,8 @@
 // It must not know Raft, the state layouts or any implementation of the engine.
 //
 // Concurrency: as engine says. Store.writing serializes changes to the epoch with its
-// write-back and is taken before epoch.mu. Readers take only epoch.mu, which is never
-// held across a call to the engine.
+// write-back and is taken first, then Store.handover, then epoch.mu. New readers wait for
+// a write-back. Open views take only epoch.mu, which is never held across an engine call.
 //
 // Invariants:
 //

@@ -46,7 +46,9 @@ type table struct {
 // epoch holds the batches since the last write-back.
 type epoch struct {
 	driver *Driver
-	base   engine.View // WB3
+
+	opening sync.Mutex // guards base
+	base    engine.View
 
 	mu      sync.Mutex
 	tables  map[engine.FamilyID]*table
@@ -71,13 +73,32 @@ func (e *epoch) pin() (batch uint64, ok bool) {
 	return e.batches, true
 }
 
+// snapshot opens the engine's view on first use. Releasing one lets RocksDB rewrite its
+// bottommost files, which a follower would then have to upload again.
+func (e *epoch) snapshot(below engine.Store) (_ engine.Reader, err error) {
+	e.opening.Lock()
+	defer e.opening.Unlock()
+	if e.base == nil {
+		e.base, err = below.NewView()
+	}
+	return e.base, err
+}
+
+func (e *epoch) closeSnapshot() {
+	e.opening.Lock()
+	defer e.opening.Unlock()
+	if e.base != nil {
+		e.base.Close()
+	}
+}
+
 func (e *epoch) release() {
 	e.mu.Lock()
 	e.refs--
 	last := e.refs == 0
 	e.mu.Unlock()
 	if last {
-		e.base.Close()
+		e.closeSnapshot()
 		e.driver.used.Add(-e.bytes)
 	}
 }

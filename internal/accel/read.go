@@ -10,16 +10,18 @@ import (
 
 var errViewClosed = fmt.Errorf("reading view: %w", base.ErrClosed)
 
-// view reads an epoch as it was after one batch. Opening one does not call the engine.
+// view reads an epoch as it was after one batch.
 type view struct {
 	epoch  *epoch
 	batch  uint64
+	base   engine.Reader // WB3
 	closed atomic.Bool
 }
 
-// open points v at the pending epoch, or returns false if there is none.
+// open points v at the pending epoch over the live engine, or returns false if there is
+// no epoch. The caller holds s.handover.
 func (s *Store) open(v *view) (ok bool) {
-	for !ok {
+	for v.base = s.below; !ok; {
 		if v.epoch = s.pending.Load(); v.epoch == nil {
 			return false
 		}
@@ -28,42 +30,67 @@ func (s *Store) open(v *view) (ok bool) {
 	return true
 }
 
-// NewView implements engine.Store.
-func (s *Store) NewView() (engine.View, error) {
-	if v := new(view); s.open(v) {
-		return v, nil
+// NewView implements engine.Store. The views of an epoch share one view of the engine.
+func (s *Store) NewView() (_ engine.View, err error) {
+	s.handover.RLock()
+	defer s.handover.RUnlock()
+	if s.broken != nil {
+		return nil, s.broken
 	}
-	return s.below.NewView()
+	v := new(view)
+	if !s.open(v) {
+		return s.below.NewView()
+	}
+	if v.base, err = v.epoch.snapshot(s.below); err != nil {
+		v.Close()
+		return nil, err
+	}
+	return v, nil
+}
+
+// read calls do with the newest state.
+func (s *Store) read(do func(engine.Reader) error) error {
+	s.handover.RLock()
+	defer s.handover.RUnlock()
+	if s.broken != nil {
+		return s.broken
+	}
+	v := new(view)
+	if !s.open(v) {
+		return do(s.below)
+	}
+	defer v.Close()
+	return do(v)
 }
 
 // Get implements engine.Reader.
-func (s *Store) Get(f engine.FamilyID, key []byte) ([]byte, bool, error) {
-	var v view
-	if !s.open(&v) {
-		return s.below.Get(f, key)
-	}
-	defer v.Close()
-	return v.Get(f, key)
+func (s *Store) Get(f engine.FamilyID, key []byte) (value []byte, ok bool, err error) {
+	err = s.read(func(r engine.Reader) error {
+		value, ok, err = r.Get(f, key)
+		return err
+	})
+	return value, ok, err
 }
 
 // MultiGet implements engine.Reader.
-func (s *Store) MultiGet(f engine.FamilyID, keys [][]byte) ([][]byte, error) {
-	var v view
-	if !s.open(&v) {
-		return s.below.MultiGet(f, keys)
-	}
-	defer v.Close()
-	return v.MultiGet(f, keys)
+func (s *Store) MultiGet(f engine.FamilyID, keys [][]byte) (values [][]byte, err error) {
+	err = s.read(func(r engine.Reader) error {
+		values, err = r.MultiGet(f, keys)
+		return err
+	})
+	return values, err
 }
 
 // Scan implements engine.Reader.
-func (s *Store) Scan(f engine.FamilyID, lo, hi []byte, o engine.ScanOptions) engine.Iterator {
-	var v view
-	if !s.open(&v) {
-		return s.below.Scan(f, lo, hi, o)
+func (s *Store) Scan(f engine.FamilyID, lo, hi []byte, o engine.ScanOptions) (it engine.Iterator) {
+	err := s.read(func(r engine.Reader) error {
+		it = r.Scan(f, lo, hi, o)
+		return nil
+	})
+	if err != nil {
+		return engine.FailedIterator(err)
 	}
-	defer v.Close()
-	return v.Scan(f, lo, hi, o)
+	return it
 }
 
 func (v *view) Close() {
@@ -119,7 +146,7 @@ func (v *view) Get(f engine.FamilyID, key []byte) (value []byte, ok bool, err er
 	}
 	c := v.lookup(f, key)
 	if !c.complete() {
-		if value, ok, err = v.epoch.base.Get(f, key); err != nil || c.kind != engine.OpMerge {
+		if value, ok, err = v.base.Get(f, key); err != nil || c.kind != engine.OpMerge {
 			return value, ok, err
 		}
 	}
@@ -137,7 +164,7 @@ func (v *view) MultiGet(f engine.FamilyID, keys [][]byte) ([][]byte, error) {
 			missing = append(missing, key)
 		}
 	}
-	stored, err := v.epoch.base.MultiGet(f, missing)
+	stored, err := v.base.MultiGet(f, missing)
 	if err != nil {
 		return nil, err
 	}

@@ -42,7 +42,7 @@ func (v *view) Scan(f engine.FamilyID, lo, hi []byte, o engine.ScanOptions) engi
 		lo: bytes.Clone(lo), hi: bytes.Clone(hi), advance: true,
 	}
 	if it.fetch(); len(it.changes) == 0 {
-		return v.epoch.base.Scan(f, lo, hi, o)
+		return v.base.Scan(f, lo, hi, o)
 	}
 	if _, ok := v.epoch.pin(); !ok { // an iterator may outlive its view
 		return engine.FailedIterator(errViewClosed)
@@ -52,7 +52,7 @@ func (v *view) Scan(f engine.FamilyID, lo, hi []byte, o engine.ScanOptions) engi
 	} else if o.Limit > 0 {
 		o.Limit = max(o.Limit, o.Limit+len(it.changes)) // each may hide a stored key
 	}
-	it.stored = v.epoch.base.Scan(f, lo, hi, o)
+	it.stored = v.base.Scan(f, lo, hi, o)
 	return it
 }
 

@@ -34,8 +34,10 @@ type Store struct {
 
 	writing sync.Mutex
 	bypass  bypass
+	// handover keeps reads of the live engine apart from a write-back (WB3).
+	handover sync.RWMutex
 	// broken is the error of a write-back that may have been applied. A second attempt
-	// could count merge operands twice.
+	// or a read could count merge operands twice. It is set under both locks.
 	broken error
 
 	// tuning serializes Configure, Adapt and Explain. The writer never takes it.
@@ -92,17 +94,12 @@ func (s *Store) cache(b *engine.Batch) (bool, error) {
 		}
 	}
 	reserved := size + int64(b.Len())*entryOverhead
-	if size > share || s.bypass.skip(b.Len()) || !fs.accept(b) || !s.driver.reserve(reserved) {
+	if s.closed.Load() || size > share || s.bypass.skip(b.Len()) || !fs.accept(b) || !s.driver.reserve(reserved) {
 		return false, nil
 	}
 	e := s.pending.Load()
 	if e == nil {
-		view, err := s.below.NewView()
-		if err != nil {
-			s.driver.used.Add(-reserved)
-			return false, err
-		}
-		e = &epoch{driver: s.driver, base: view, refs: 1, tables: map[engine.FamilyID]*table{}}
+		e = &epoch{driver: s.driver, refs: 1, tables: map[engine.FamilyID]*table{}}
 		s.pending.Store(e)
 	}
 	keys := e.keys
@@ -124,6 +121,8 @@ func (s *Store) writeBackLocked() error {
 	if e == nil || s.broken != nil {
 		return s.broken
 	}
+	s.handover.Lock()
+	defer s.handover.Unlock()
 	if err := s.writer.TryWrite(e.pack()); err != nil {
 		err = fmt.Errorf("writing the state cache back: %w", err)
 		if !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, base.ErrReopen) {
@@ -150,7 +149,7 @@ func (s *Store) Close() error {
 		unread := e.refs == 1
 		e.mu.Unlock()
 		if unread {
-			e.base.Close()
+			e.closeSnapshot()
 		}
 	}
 	err := s.below.Close()
