@@ -163,6 +163,10 @@ mutants: deps ## plant bugs and see who finds them: ARGS= (jepsen/mutants/RESULT
 bench: deps ## run the benchmarks of docs/benchmarks.md
 	@$(rocksdb_env) ROCKSDB_BUILD=$(rocksdb) scripts/bench.sh $(ARGS)
 
+bench-peers: node keelctl ## compare with etcd and NATS on three nodes each
+	@cd bench/peers && CGO_ENABLED=0 $(GO) build -o ../../.bench/peers/ . tool
+	@.bench/peers/peers $(ARGS)
+
 demo: deps ## three nodes, the flights job, a killed leader, a new node, a split, the right answer
 	@scripts/demo.sh $(ARGS)
 

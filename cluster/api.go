@@ -363,8 +363,10 @@ func (n *Node) Operations(ctx context.Context) ([]OperationInfo, error) {
 	var out []OperationInfo
 	for _, o := range v.Operations() {
 		fetches, stuck := n.progressOf(ctx, v, o)
+		rescale := v.Rescale(o.ID)
 		out = append(out, OperationInfo{ID: fmt.Sprint(o.ID), Kind: o.Kind, Phase: o.Phase, Error: o.Error,
-			Done: o.Finished(), StartedMs: o.CreatedMs, UpdatedMs: o.UpdatedMs, Fetches: fetches, Stuck: stuck})
+			Done: o.Finished(), StartedMs: o.CreatedMs, UpdatedMs: o.UpdatedMs, Fetches: fetches, Stuck: stuck,
+			Automatic: rescale != nil && rescale.Automatic})
 	}
 	return out, nil
 }

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
@@ -23,25 +22,25 @@ const (
 	snapshotSlack = 8 << 20
 )
 
-// readyForLearner fails until the leader has a current snapshot for a replica that moves
+// readyForLearner reports whether the leader has a current snapshot for a replica that moves
 // in. Replicas compact on their own, so the object store has only the uploader's files:
 // that replica takes over the leadership first.
-func (r *replica) readyForLearner(ctx context.Context, rec *meta.Shard) error {
+func (r *replica) readyForLearner(ctx context.Context, rec *meta.Shard) bool {
 	moving := slices.ContainsFunc(rec.Replicas, func(m meta.Replica) bool { return m.Role == meta.RoleLearner })
 	if !moving || r.snapshotFor.Load() == rec.MaxGeneration {
-		return nil
+		return true
 	}
 	if r.snapping.CompareAndSwap(false, true) {
 		if r.leaveToUploader(ctx) {
 			r.snapping.Store(false)
-			return r.NotLeader()
+			return false
 		}
 		r.Spawn(func() {
 			r.snapshotAndRelease()
 			r.snapshotFor.Store(rec.MaxGeneration) // after a failure the older one must do
 		})
 	}
-	return fmt.Errorf("%s is taking a snapshot: %w", r.ID, base.ErrNotReady)
+	return false
 }
 
 func (r *replica) leaveToUploader(ctx context.Context) bool {

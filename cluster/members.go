@@ -32,12 +32,11 @@ func (r *replica) followRecord(ctx context.Context) (reply rescale.Reply, err er
 		return reply, err
 	}
 	want := raftgroup.MembersOf(rec)
-	if r.LacksMember(want) {
-		if r.startSettling(); !r.settled() { // it would get the old range
-			return reply, fmt.Errorf("%s is cleaning up after a split or merge: %w", r.ID, base.ErrNotReady)
-		}
-		if err := r.readyForLearner(ctx, rec); err != nil {
-			return reply, err
+	added := r.LacksMember(want)
+	if added {
+		// Before the shard has settled, a new member would get the old range.
+		if r.startSettling(); !r.settled() || !r.readyForLearner(ctx, rec) {
+			return rescale.Reply{Working: true}, nil
 		}
 	}
 	commit, polled := r.Raft.CommitIndex(), r.PollMembers()
@@ -55,6 +54,8 @@ func (r *replica) followRecord(ctx context.Context) (reply rescale.Reply, err er
 	for _, m := range rec.Replicas {
 		if a := polled[raft.ServerID(m.ReplicaID)]; a.LastIndex > 0 && a.LastIndex+currentLag >= commit {
 			reply.Current = append(reply.Current, m.ReplicaID)
+		} else if !a.Known && !added && m.ReplicaID != r.Replica {
+			reply.Silent = append(reply.Silent, m.ReplicaID)
 		}
 	}
 	reply.Record = rec.Revision

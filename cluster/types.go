@@ -291,4 +291,6 @@ type OperationInfo struct {
 	Fetches []ShardFetch
 	// Stuck is what a restore that runs waits for somebody to mend.
 	Stuck []StuckRestore
+	// Automatic says that Options.Rescale has started it.
+	Automatic bool
 }

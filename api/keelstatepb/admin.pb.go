@@ -1929,8 +1929,9 @@ type Operation struct {
 	Done          bool                   `protobuf:"varint,5,opt,name=done,proto3" json:"done,omitempty"`
 	StartedMs     uint64                 `protobuf:"varint,6,opt,name=started_ms,json=startedMs,proto3" json:"started_ms,omitempty"`
 	UpdatedMs     uint64                 `protobuf:"varint,7,opt,name=updated_ms,json=updatedMs,proto3" json:"updated_ms,omitempty"`
-	Fetches       []*ShardFetch          `protobuf:"bytes,8,rep,name=fetches,proto3" json:"fetches,omitempty"` // of a restore or a rollback that runs
-	Stuck         []*StuckRestore        `protobuf:"bytes,9,rep,name=stuck,proto3" json:"stuck,omitempty"`     // what a restore that runs waits for somebody to mend
+	Fetches       []*ShardFetch          `protobuf:"bytes,8,rep,name=fetches,proto3" json:"fetches,omitempty"`       // of a restore or a rollback that runs
+	Stuck         []*StuckRestore        `protobuf:"bytes,9,rep,name=stuck,proto3" json:"stuck,omitempty"`           // what a restore that runs waits for somebody to mend
+	Automatic     bool                   `protobuf:"varint,10,opt,name=automatic,proto3" json:"automatic,omitempty"` // started by the cluster itself
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2026,6 +2027,13 @@ func (x *Operation) GetStuck() []*StuckRestore {
 		return x.Stuck
 	}
 	return nil
+}
+
+func (x *Operation) GetAutomatic() bool {
+	if x != nil {
+		return x.Automatic
+	}
+	return false
 }
 
 type ListOperationsResponse struct {
@@ -2233,7 +2241,7 @@ const file_keelstate_v1_admin_proto_rawDesc = "" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x126\n" +
 	"\breplicas\x18\x02 \x03(\v2\x1a.keelstate.v1.ReplicaScrubR\breplicas\x12\x14\n" +
 	"\x05clean\x18\x03 \x01(\bR\x05clean\"\x17\n" +
-	"\x15ListOperationsRequest\"\x93\x02\n" +
+	"\x15ListOperationsRequest\"\xb1\x02\n" +
 	"\tOperation\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x14\n" +
@@ -2245,7 +2253,9 @@ const file_keelstate_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"updated_ms\x18\a \x01(\x04R\tupdatedMs\x122\n" +
 	"\afetches\x18\b \x03(\v2\x18.keelstate.v1.ShardFetchR\afetches\x120\n" +
-	"\x05stuck\x18\t \x03(\v2\x1a.keelstate.v1.StuckRestoreR\x05stuck\"Q\n" +
+	"\x05stuck\x18\t \x03(\v2\x1a.keelstate.v1.StuckRestoreR\x05stuck\x12\x1c\n" +
+	"\tautomatic\x18\n" +
+	" \x01(\bR\tautomatic\"Q\n" +
 	"\x16ListOperationsResponse\x127\n" +
 	"\n" +
 	"operations\x18\x01 \x03(\v2\x17.keelstate.v1.OperationR\n" +

@@ -200,7 +200,7 @@ func operationRecord(o *keelstatepb.Operation) record {
 	return append(record{{Name: "id", Value: o.GetId()}, {Name: "operation", Value: o.GetKind()},
 		{Name: "phase", Value: o.GetPhase()}, {Name: "done", Value: o.GetDone()}, {Name: "error", Value: o.GetError()},
 		{Name: "startedMs", Value: o.GetStartedMs(), Wide: true}, {Name: "updatedMs", Value: o.GetUpdatedMs(), Wide: true},
-		{Name: "stuck", Value: stuckRecords(o.GetStuck()), Wide: true}}, fetchFields(o.GetFetches())...)
+		{Name: "stuck", Value: stuckRecords(o.GetStuck()), Wide: true}, {Name: "automatic", Value: o.GetAutomatic(), Wide: true}}, fetchFields(o.GetFetches())...)
 }
 
 // fetchFields are how many bytes an operation has replicas bring here, and how many of

@@ -41,6 +41,7 @@ current directory keeps it; to rebuild that node, empty it and use keelctl node 
 				return err
 			}
 			a.prose("now start node %s, then wait with: keelctl cluster status --exit-when-healthy", node)
+			a.prose("if its data directory is empty, start it and run instead: keelctl node replace %s", node)
 			return a.printDone("Rejoin", out)
 		},
 	}

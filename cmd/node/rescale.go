@@ -14,7 +14,7 @@ func rescaleSettings() []setting {
 		{name: "auto-balance", def: "false", isBool: true, set: setAutoBalance,
 			usage: "rebalance replicas and leaders whenever they are uneven" + same},
 		{name: "auto-split-bytes", def: "0", set: setAutoSplitBytes,
-			usage: "split a shard whose files are larger than this, like 8GiB; 0: never" + same},
+			usage: "split a shard whose files are larger than this, at least 1MiB; 0: never" + same},
 		{name: "auto-split-ops", def: "0", set: setAutoSplitOps,
 			usage: "split a shard that serves more mutations and reads per second than this; 0: never" + same},
 	}

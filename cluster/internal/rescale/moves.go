@@ -98,6 +98,9 @@ func (s *step) continueMove(reply Reply) {
 		to.Role = meta.RoleVoter
 	case from.Role == meta.RoleVoter && !slices.Contains(reply.Voters, to.ReplicaID):
 		s.waiting = fmt.Sprintf("the replica of %s on node %s is catching up", rec.ID, m.To)
+		if slices.Contains(reply.Silent, to.ReplicaID) {
+			s.waiting = fmt.Sprintf("the replica of %s on node %s does not answer yet; if the node is down, start it or abort the operation", rec.ID, m.To)
+		}
 	case from.Role == meta.RoleVoter:
 		from.Role = meta.RoleLearner
 		if rec.PreferredLeader == m.From {

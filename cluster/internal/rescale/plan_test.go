@@ -23,7 +23,7 @@ func TestRefusalsNameCauseAndRemedy(t *testing.T) {
 		{want: Intent{Kind: meta.OperationSplit, Shard: 1, At: new(16)}, cause: base.ErrInvalid, says: "from 1 to 15"},
 		{want: Intent{Kind: meta.OperationSplit, Shard: 1}, down: []base.NodeID{"n1", "n2"}, cause: base.ErrPrecondition, says: "back first"},
 		{want: Intent{Kind: meta.OperationMerge, Shard: 1, Other: 3}, cause: base.ErrInvalid, says: "not neighbours"},
-		{want: Intent{Kind: meta.OperationMerge, Shard: 1, Other: 1}, cause: base.ErrInvalid, says: "not neighbours"},
+		{want: Intent{Kind: meta.OperationMerge, Shard: 1, Other: 1}, cause: base.ErrInvalid, says: "named twice"},
 		{want: Intent{Kind: meta.OperationMerge, Shard: 1, Other: 2}, down: []base.NodeID{"n1"}, cause: base.ErrPrecondition, says: "start it"},
 		{want: Intent{Kind: meta.OperationMove, Shard: 1, Node: "n9"}, cause: base.ErrNotFound, says: "node list"},
 		{want: Intent{Kind: meta.OperationMove, Shard: 1, Node: "n2"}, cause: base.ErrConflict, says: "already has"},
@@ -45,6 +45,31 @@ func TestRefusalsNameCauseAndRemedy(t *testing.T) {
 		if _, err := k.plan(tc.want); !errors.Is(err, tc.cause) || !strings.Contains(err.Error(), tc.says) {
 			t.Errorf("%+v: %v, want %v with %q", tc.want, err, tc.cause, tc.says)
 		}
+	}
+}
+
+func TestOperationThatWaitsForALostNodeIsNamed(t *testing.T) {
+	k := newKit(t, 1, "", "", "", "")
+	id := k.start(Intent{Kind: meta.OperationMove, Shard: 1, Node: "n4"}).Operation
+	k.down["n4"] = true
+	for range 2 {
+		k.commit(k.decide(k.view().Rescale(id), func(Request) Reply {
+			return Reply{Record: k.view().Shard(1).Revision, Silent: []base.ReplicaID{"n4/2"}}
+		}), nil)
+	}
+	if waiting := k.view().Operation(id).Error; !strings.Contains(waiting, "does not answer") {
+		t.Errorf("the move says %q", waiting)
+	}
+	remove := Intent{Kind: meta.OperationRemove, Node: "n4"}
+	if _, err := k.plan(remove); err == nil || !strings.Contains(err.Error(), "operation abort 2") {
+		t.Fatalf("removing the node: %v", err)
+	}
+	k.commit(Abort(k.view(), 0, id, "aborted"))
+	if warnings := k.start(remove).Warnings; len(warnings) != 1 {
+		t.Errorf("warnings: %q", warnings)
+	}
+	if k.finish(); k.start(remove).Operation != 0 {
+		t.Error("the node was removed twice")
 	}
 }
 

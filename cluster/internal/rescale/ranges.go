@@ -47,6 +47,9 @@ func (p *planner) merge() error {
 	if err != nil {
 		return err
 	}
+	if left == right {
+		return refuse(base.ErrInvalid, "shard", "shard %s is named twice; name it and a neighbour (keelctl shard list)", left.ID)
+	}
 	if left.Lo > right.Lo {
 		left, right = right, left
 	}

@@ -64,7 +64,7 @@ type Reply struct {
 	// Err is why the request is not done. It may have taken effect all the same.
 	Err  error       `json:"-"`
 	From base.NodeID `json:"from"`
-	// Working says that VerbWarm or VerbUnite continues in the background.
+	// Working says that the files for the request are being prepared in the background.
 	Working bool `json:"working,omitempty"`
 	// Index is that of the entry of VerbSplit.
 	Index uint64 `json:"index,omitempty"`
@@ -75,6 +75,8 @@ type Reply struct {
 	Record  base.Revision    `json:"record,omitempty"`
 	Voters  []base.ReplicaID `json:"voters,omitempty"`
 	Current []base.ReplicaID `json:"current,omitempty"`
+	// Silent are the members that did not answer the leader.
+	Silent []base.ReplicaID `json:"silent,omitempty"`
 	// Reached answers VerbReach.
 	Reached bool   `json:"reached,omitempty"`
 	Facts   *Facts `json:"-"`
