@@ -229,6 +229,8 @@ ks_store* ks_store_new(ks_driver* d, const char* dir, void* options) {
   o.write_buffer_manager = d->buffers;
   o.file_checksum_gen_factory = rocksdb::GetFileChecksumGenCrc32cFactory();
   o.info_log = NewLog(dir);
+  o.env = StoreEnv();
+  o.fail_if_options_file_error = false;
   o.listeners.push_back(s->watch);
   return s;
 }

@@ -142,8 +142,8 @@ func (o operator) expectRefusal(command, message string) {
 func expectNativeParts(t *testing.T, dir string) {
 	t.Helper()
 	missing := map[string]string{ // text, and the files to find it in
-		"memtable_factory=keelstate.memtables.v1": "OPTIONS-*",
-		".point.sum128.":       "OPTIONS-*",
+		"memtable_factory: keelstate.memtables.v1": "LOG",
+		".point.sum128.":       "MANIFEST-*",
 		"keelstate.merge.1.v1": "*.sst",
 		"keelstate.filters.v1": "*.sst",
 		"partitionedfilter.":   "*.sst",
