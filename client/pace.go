@@ -7,11 +7,11 @@ import (
 )
 
 // A change of the shard map takes milliseconds. While one may be under way, pauses
-// grow by settleStep instead of doubling, and the first settleRetries retries wait
+// stay at settleStep instead of doubling, and the first settleRetries retries wait
 // neither for the retry budget nor for the time that the node suggests.
 const (
-	settleStep    = 5 * time.Millisecond
-	settleRetries = 12
+	settleStep    = 10 * time.Millisecond
+	settleRetries = 24
 )
 
 // unsettled says that a refusal is one that a change of the shard map causes.
@@ -33,10 +33,13 @@ func retryAfter(e *Error, n int) time.Duration {
 
 // retryPause is the pause before retry number n (from 0).
 func (o *options) retryPause(n int, settling bool) time.Duration {
-	if settling && n < settleRetries {
-		return min(o.backoff(n), time.Duration(n+1)*settleStep)
+	switch {
+	case !settling:
+		return o.backoff(n)
+	case n < settleRetries:
+		return min(o.backoff(n), settleStep)
 	}
-	return o.backoff(n)
+	return o.backoff(n - settleRetries)
 }
 
 // pacer times the retries of a read, a scan or a write without a session.
