@@ -132,7 +132,7 @@ func (o *checkpointOptions) measureRestore(ctx context.Context) error {
 
 // copyFiles measures cp of what the store holds, without and with making it durable.
 func (o *checkpointOptions) copyFiles(ctx context.Context, f *fleet) error {
-	from, to := filepath.Join(f.objects(), gatewayBucket), filepath.Join(f.Dir, "copy")
+	from, to := f.objects(), filepath.Join(f.Dir, "copy")
 	size, _, err := sizeOf(from)
 	if err != nil {
 		return err
