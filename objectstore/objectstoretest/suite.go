@@ -387,6 +387,9 @@ func model(t *testing.T, s objectstore.Store) {
 			switch rapid.SampledFrom([]string{"put", "get", "delete", "list"}).Draw(rt, "op") {
 			case "put":
 				v := rapid.StringN(0, 50, 200).Draw(rt, "value")
+				if has && v == old {
+					v += "x" // a store that retries may take equal bytes for its own; putIfAbsent has that case
+				}
 				err := s.Put(ctx, k, objectstore.Bytes([]byte(v)))
 				if has != errors.Is(err, base.ErrConflict) || !has && err != nil {
 					rt.Fatalf("put of %s, which is there: %v: %v", k, has, err)
