@@ -74,7 +74,7 @@ func TestReplaceReleasesOperationsThatWaitForTheNode(t *testing.T) {
 	m.change(meta.OperationAdd, m.Add(""))
 	m.noError(os.WriteFile(filepath.Join(m.Dir(3), "groups"), nil, 0o600)) // it cannot create replicas
 	drain := m.begin(nodeChange(meta.OperationDrain, 2))
-	m.awaitOperation(drain, meta.PhaseMove, "catching up")
+	m.awaitOperation(drain, meta.PhaseMove, "on node n4 does not answer")
 	for _, lost := range []int{2, 3} { // the source, then the target
 		m.emptyDisk(lost)
 		m.change(meta.OperationReplace, lost)
