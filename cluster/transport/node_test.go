@@ -183,6 +183,14 @@ func TestCalls(t *testing.T) {
 	wantIs(t, err, base.ErrTooLarge)
 	_, err = a.Call(ctxFor(t, time.Second), "b", 99, nil)
 	wantIs(t, err, base.ErrUnsupported)
+	// A call keeps its slot for a moment after its answer, so the next one may be refused.
+	admitted := func(ctx context.Context) error {
+		for {
+			if _, err := a.Call(ctx, "b", 50, nil); !errors.Is(err, base.ErrOverloaded) {
+				return err
+			}
+		}
+	}
 	// Deadline, cancellation and overload.
 	running := make(chan struct{}, 10)
 	ended := make(chan error, 10)
@@ -200,7 +208,7 @@ func TestCalls(t *testing.T) {
 	defer cancel()
 	results := make(chan error, 2)
 	for range 2 {
-		go func() { _, err := a.Call(ctx, "b", 50, nil); results <- err }()
+		go func() { results <- admitted(ctx) }()
 	}
 	<-running
 	<-running
@@ -214,7 +222,7 @@ func TestCalls(t *testing.T) {
 		wantIs(t, <-ended, context.Canceled)
 	}
 	// The connection breaks under a call.
-	go func() { _, err := a.Call(context.Background(), "b", 50, nil); results <- err }()
+	go func() { results <- admitted(context.Background()) }()
 	<-running
 	n.Cut("a", "b")
 	wantIs(t, <-results, base.ErrUnavailable)
