@@ -200,6 +200,7 @@ func (n *Node) groupOptions(id base.GroupID) *raftgroup.Options {
 		Log: n.log, Poller: n.poller, Logger: n.logger, Silent: &n.disk.hung, ReadRounds: n.metrics.group(id).readRounds,
 		ElectionTimeout: n.opts.ElectionTimeout, CommitTimeout: n.opts.CommitTimeout,
 		CheckInterval: n.opts.CheckInterval, SnapshotCheckInterval: n.opts.SnapshotCheckInterval,
+		ManualMs: n.manualMs(),
 	}
 }
 

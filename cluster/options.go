@@ -56,6 +56,9 @@ type Options struct {
 	// WallClock is the node's wall clock; a seam for fault injection. Default
 	// time.Now. Only the polls of W5 and operation timestamps use it; leases do not.
 	WallClock func() time.Time
+	// ManualClock makes the shard clocks equal WallClock, also when that stops or jumps
+	// forward. It is for tests of TTL on a single node.
+	ManualClock bool
 	// Log says where the Raft log lives and how large its parts are; a seam for
 	// simulations. OnFailure, OnCorrupt and Metrics are the node's own. Default:
 	// raftlog's defaults, on the operating system's files.

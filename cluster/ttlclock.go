@@ -11,6 +11,14 @@ import (
 // freshClockMs is how old the shard clock may be for a read of a state with a TTL (W5).
 const freshClockMs = 50
 
+// manualMs returns the time source of Options.ManualClock, or nil.
+func (n *Node) manualMs() func() uint64 {
+	if !n.opts.ManualClock {
+		return nil
+	}
+	return n.wallMs
+}
+
 // ttlClock returns the leader's clock once it was compared with a quorum's. A new
 // leader starts at the last logged time, which may be long ago.
 func (r *replica) ttlClock() (*raftgroup.LeaderClock, error) {
@@ -71,6 +79,9 @@ func (r *replica) freshenClock(ctx context.Context, maxAgeMs uint64) error {
 	clock, err := r.ttlClock()
 	if err != nil {
 		return err
+	}
+	if r.node.opts.ManualClock {
+		maxAgeMs = 0
 	}
 	arrived := clock.NowMs()
 	fresh := func() bool { return r.machine.Header().ClockMs+maxAgeMs >= arrived }

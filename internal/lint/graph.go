@@ -117,7 +117,7 @@ func restricted() []importRule {
 		},
 		{
 			why:     "the cluster is started by composition roots and served by api/server",
-			targets: []string{"cluster"}, allowed: append([]string{"cluster", "api/server"}, compositionRoots...),
+			targets: []string{"cluster"}, allowed: append([]string{"cluster", "api/server", "client/keeltest"}, compositionRoots...),
 		},
 		{
 			why: "harnesses are imported only by tests and by each other",

@@ -17,6 +17,8 @@ import (
 type LeaderClock struct {
 	// now is the monotonic clock; it never goes back.
 	now func() time.Duration
+	// manualMs, if set, is the only thing that moves the stamp.
+	manualMs func() uint64
 
 	mu struct {
 		sync.Mutex
@@ -68,6 +70,10 @@ func (c *LeaderClock) Steer(targetMs uint64) {
 // advanceLocked moves the stamp by the time that has passed, faster or slower
 // while there is something to slew.
 func (c *LeaderClock) advanceLocked() {
+	if c.manualMs != nil {
+		c.mu.stamp = max(c.mu.stamp, time.Duration(c.manualMs())*time.Millisecond)
+		return
+	}
 	now := c.now()
 	passed := now - c.mu.at
 	if passed <= 0 {

@@ -323,6 +323,7 @@ func (g *Group) watchOffice(take func(context.Context, *raft.Raft, uint64) (uint
 		failpoint.Hit("cluster.office.taken")
 		start := time.Now()
 		clock := newLeaderClock(func() time.Duration { return time.Since(start) }, stamp)
+		clock.manualMs = g.opts.ManualMs
 		g.Office.Store(&Office{Term: term, Clock: clock, since: start})
 		g.Logger.Info("leading", "term", term)
 		g.changed()

@@ -25,6 +25,8 @@ type Options struct {
 	Silent *atomic.Bool
 	// ReadRounds counts the rounds that confirm leadership for reads.
 	ReadRounds prometheus.Counter
+	// ManualMs, if set, replaces the time of the leader's clock.
+	ManualMs func() uint64
 
 	// These are described in cluster.Options.
 	ElectionTimeout, CommitTimeout       time.Duration
