@@ -46,6 +46,8 @@ type Node struct {
 	// changes is closed and replaced whenever metadata, leaders or replicas may
 	// have changed (see poke).
 	changes notifier
+	// forwarded is nil until ServeForwarded is called.
+	forwarded atomic.Pointer[ForwardHandler]
 
 	// opening holds a token per replica that is being opened or ended.
 	opening chan struct{}

@@ -93,6 +93,7 @@ func (n *Node) openTransport() error {
 	t.Handle(methodRescale, n.serveRescale)
 	t.Handle(methodExplain, n.serveExplain)
 	n.serveAdmin()
+	n.handleForwarded()
 	return nil
 }
 

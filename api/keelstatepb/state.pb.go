@@ -652,8 +652,13 @@ type WriteRequest struct {
 	MetadataRevision uint64          `protobuf:"varint,13,opt,name=metadata_revision,json=metadataRevision,proto3" json:"metadata_revision,omitempty"`
 	Preconditions    []*Precondition `protobuf:"bytes,11,rep,name=preconditions,proto3" json:"preconditions,omitempty"`
 	Mutations        []*Mutation     `protobuf:"bytes,12,rep,name=mutations,proto3" json:"mutations,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The node finds the key's shard and forwards the request to its leader. Leave out
+	// shard, epoch, previous, floor and the ordinals. The write is atomic and has one
+	// key. A session has one such write open at a time. Not for streams.
+	// See docs/writing-a-client.md.
+	Route         bool `protobuf:"varint,14,opt,name=route,proto3" json:"route,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WriteRequest) Reset() {
@@ -775,6 +780,13 @@ func (x *WriteRequest) GetMutations() []*Mutation {
 		return x.Mutations
 	}
 	return nil
+}
+
+func (x *WriteRequest) GetRoute() bool {
+	if x != nil {
+		return x.Route
+	}
+	return false
 }
 
 type WriteResult struct {
@@ -1161,8 +1173,10 @@ type ReadRequest struct {
 	MetadataRevision uint64                 `protobuf:"varint,7,opt,name=metadata_revision,json=metadataRevision,proto3" json:"metadata_revision,omitempty"` // as in WriteRequest
 	Queries          []*Query               `protobuf:"bytes,6,rep,name=queries,proto3" json:"queries,omitempty"`
 	Replica          *ReplicaRead           `protobuf:"bytes,8,opt,name=replica,proto3" json:"replica,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// As in WriteRequest, but with any keys. Each shard is read at its own instant.
+	Route         bool `protobuf:"varint,9,opt,name=route,proto3" json:"route,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReadRequest) Reset() {
@@ -1249,6 +1263,13 @@ func (x *ReadRequest) GetReplica() *ReplicaRead {
 		return x.Replica
 	}
 	return nil
+}
+
+func (x *ReadRequest) GetRoute() bool {
+	if x != nil {
+		return x.Route
+	}
+	return false
 }
 
 // ReplicaRead lets any replica answer; without a bound, linearizably. One that cannot
@@ -1830,7 +1851,7 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"hasUserKey\x12\x19\n" +
 	"\buser_key\x18\x06 \x01(\fR\auserKey\x12\x14\n" +
 	"\x05value\x18\a \x01(\fR\x05value\x12\x18\n" +
-	"\aversion\x18\b \x01(\x04R\aversion\"\xb6\x03\n" +
+	"\aversion\x18\b \x01(\x04R\aversion\"\xcc\x03\n" +
 	"\fWriteRequest\x12\x10\n" +
 	"\x03tag\x18\x01 \x01(\x04R\x03tag\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\x04R\x05shard\x12\x14\n" +
@@ -1845,7 +1866,8 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	" \x01(\bR\x06atomic\x12+\n" +
 	"\x11metadata_revision\x18\r \x01(\x04R\x10metadataRevision\x12@\n" +
 	"\rpreconditions\x18\v \x03(\v2\x1a.keelstate.v1.PreconditionR\rpreconditions\x124\n" +
-	"\tmutations\x18\f \x03(\v2\x16.keelstate.v1.MutationR\tmutations\"\x97\x01\n" +
+	"\tmutations\x18\f \x03(\v2\x16.keelstate.v1.MutationR\tmutations\x12\x14\n" +
+	"\x05route\x18\x0e \x01(\bR\x05route\"\x97\x01\n" +
 	"\vWriteResult\x12\x10\n" +
 	"\x03tag\x18\x01 \x01(\x04R\x03tag\x12/\n" +
 	"\x05error\x18\x02 \x01(\v2\x19.keelstate.v1.ErrorDetailR\x05error\x12)\n" +
@@ -1877,7 +1899,7 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\x04next\x18\a \x01(\fR\x04next\x12/\n" +
 	"\x05error\x18\b \x01(\v2\x19.keelstate.v1.ErrorDetailR\x05error\x12'\n" +
 	"\revent_time_ms\x18\t \x01(\x04H\x00R\veventTimeMs\x88\x01\x01B\x10\n" +
-	"\x0e_event_time_ms\"\xbb\x02\n" +
+	"\x0e_event_time_ms\"\xd1\x02\n" +
 	"\vReadRequest\x12\x10\n" +
 	"\x03tag\x18\x01 \x01(\x04R\x03tag\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\x04R\x05shard\x12\x14\n" +
@@ -1886,7 +1908,8 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\vconsistency\x18\x05 \x01(\x0e2\x19.keelstate.v1.ConsistencyR\vconsistency\x12+\n" +
 	"\x11metadata_revision\x18\a \x01(\x04R\x10metadataRevision\x12-\n" +
 	"\aqueries\x18\x06 \x03(\v2\x13.keelstate.v1.QueryR\aqueries\x123\n" +
-	"\areplica\x18\b \x01(\v2\x19.keelstate.v1.ReplicaReadR\areplica\"t\n" +
+	"\areplica\x18\b \x01(\v2\x19.keelstate.v1.ReplicaReadR\areplica\x12\x14\n" +
+	"\x05route\x18\t \x01(\bR\x05route\"t\n" +
 	"\vReplicaRead\x12*\n" +
 	"\x10max_staleness_ms\x18\x01 \x01(\rH\x00R\x0emaxStalenessMs\x120\n" +
 	"\bat_least\x18\x02 \x01(\v2\x13.keelstate.v1.TokenH\x00R\aatLeastB\a\n" +

@@ -52,6 +52,9 @@ func badEnum(field string, n int32) *base.Error {
 func writeRequest(w *keelstatepb.WriteRequest) (route cluster.Route, req *raftfsm.Request, size int, err error) {
 	route = cluster.Route{Group: base.GroupID(w.GetShard()), Epoch: base.Epoch(w.GetEpoch()),
 		Incarnation: base.Incarnation(w.GetIncarnation()), MetadataRevision: base.Revision(w.GetMetadataRevision())}
+	if w.GetRoute() {
+		return route, nil, 0, routedInStream()
+	}
 	if n := len(w.Mutations) + len(w.Preconditions); n > state.MaxRequestMutations {
 		return route, nil, 0, &base.Error{Cause: base.ErrTooLarge, Field: "mutations", Ordinal: -1,
 			Hint: fmt.Sprintf("%d mutations and preconditions, at most %d", n, state.MaxRequestMutations)}
@@ -172,6 +175,9 @@ func token(t raftfsm.Token) *keelstatepb.Token {
 
 // readRequest converts a read.
 func readRequest(r *keelstatepb.ReadRequest) (*cluster.ReadRequest, error) {
+	if r.GetRoute() {
+		return nil, routedInStream()
+	}
 	if r.GetConsistency() != keelstatepb.Consistency_CONSISTENCY_LINEARIZABLE {
 		return nil, badEnum("consistency", int32(r.GetConsistency()))
 	}

@@ -156,6 +156,9 @@ func New(b Backend, o Options) (*Server, error) {
 	if r, ok := b.(rescaler); ok {
 		keelstatepb.RegisterRescaleServer(s.grpc, &rescaleService{backend: r})
 	}
+	if f, ok := b.(forwarder); ok {
+		f.ServeForwarded(s.serveForwarded)
+	}
 	healthpb.RegisterHealthServer(s.grpc, s.health)
 	reflection.Register(s.grpc)
 	s.SetServing(false)

@@ -29,7 +29,7 @@ func groupReads(requests []*keelstatepb.ReadRequest, limit int) [][]*keelstatepb
 	var groups [][]*keelstatepb.ReadRequest
 	open := map[shareKey]int{}
 	for _, r := range requests {
-		if len(r.GetQueries()) == 1 && r.Queries[0].GetKind() != keelstatepb.QueryKind_QUERY_KIND_PAGE && r.GetConsistency() == 0 {
+		if len(r.GetQueries()) == 1 && r.Queries[0].GetKind() != keelstatepb.QueryKind_QUERY_KIND_PAGE && r.GetConsistency() == 0 && !r.GetRoute() {
 			key := shareKey{r.GetShard(), r.GetEpoch(), r.GetIncarnation(), r.GetMetadataRevision(), r.Queries[0].GetState(), consistencyOf(r.GetReplica())}
 			if i, ok := open[key]; ok && len(groups[i]) < limit {
 				groups[i] = append(groups[i], r)

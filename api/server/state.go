@@ -25,6 +25,9 @@ type stateService struct {
 
 // Write implements the State service.
 func (v *stateService) Write(ctx context.Context, w *keelstatepb.WriteRequest) (*keelstatepb.WriteResult, error) {
+	if w.GetRoute() {
+		return v.s.routeWrite(ctx, w)
+	}
 	route, req, size, err := writeRequest(w)
 	if err != nil {
 		return nil, err
@@ -80,7 +83,11 @@ func ended(ctx context.Context, doing string) error {
 // Read implements the State service.
 func (v *stateService) Read(ctx context.Context, r *keelstatepb.ReadRequest) (*keelstatepb.ReadResult, error) {
 	c := v.s.connectionOf(ctx)
-	result, bytes, err := v.s.read(ctx, c, r)
+	read := v.s.read
+	if r.GetRoute() {
+		read = v.s.routeRead
+	}
+	result, bytes, err := read(ctx, c, r)
 	if err == nil {
 		c.reply(ctx, result, bytes)
 	}

@@ -63,6 +63,10 @@ func (t *Transport) callRemote(ctx context.Context, node base.NodeID, method uin
 	if err != nil {
 		return nil, err
 	}
+	return c.callMethod(ctx, node, method, req)
+}
+
+func (c *clientConn) callMethod(ctx context.Context, node base.NodeID, method uint8, req []byte) ([]byte, error) {
 	if c.limited && method != MethodAdmission {
 		return nil, fmt.Errorf("node %s: %w", node, base.ErrNotFounded)
 	}
@@ -132,6 +136,8 @@ func (c *serverConn) serveCall(f frame) {
 	switch {
 	case err != nil:
 		c.replyError(f, err)
+	case method == MethodForwardRead || method == MethodForwardWrite:
+		c.replyForwarded(ctx, f, body)
 	case len(body) > MaxCall:
 		c.replyError(f, fmt.Errorf("answering method %d with %d bytes: %w", method, len(body), base.ErrTooLarge))
 	default:

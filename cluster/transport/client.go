@@ -17,6 +17,9 @@ type peer struct {
 	urgent  *clientLane
 	appends []*clientLane
 	call    *clientLane
+	forward *clientLane
+	// forwarding holds a token for each Forward under way.
+	forwarding chan struct{}
 }
 
 func (p *peer) appendLane(g base.GroupID) *clientLane {
@@ -24,12 +27,13 @@ func (p *peer) appendLane(g base.GroupID) *clientLane {
 }
 
 func (p *peer) lanes() []*clientLane {
-	return append([]*clientLane{p.urgent, p.call}, p.appends...)
+	return append([]*clientLane{p.urgent, p.call, p.forward}, p.appends...)
 }
 
 func (t *Transport) newPeer(node base.NodeID) *peer {
 	mk := func(l lane) *clientLane { return &clientLane{t: t, node: node, lane: l} }
-	p := &peer{node: node, urgent: mk(laneUrgent), call: mk(laneCall)}
+	p := &peer{node: node, urgent: mk(laneUrgent), call: mk(laneCall),
+		forward: mk(laneCall), forwarding: make(chan struct{}, (t.opts.MaxCalls+1)/2)}
 	for range t.opts.AppendConns {
 		p.appends = append(p.appends, mk(laneAppend))
 	}

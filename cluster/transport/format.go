@@ -83,7 +83,7 @@ func maxBody(t frameType) int {
 	case typeInstall:
 		return maxSystemSnapshot + maxConfiguration + maxSmallBody
 	case typeCall:
-		return MaxCall + maxSmallBody
+		return maxForward + maxSmallBody
 	case typePoll:
 		return maxPollBody
 	case typeFileChunk:
