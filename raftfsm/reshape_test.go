@@ -45,13 +45,19 @@ func (r *replica) splitOff(at keygroup.Group) *replica {
 
 // mergeWith absorbs right. If meanwhile is set, it runs after the stores were copied;
 // otherwise they are copied at the entry, as after a restart.
-func (r *replica) mergeWith(right *replica, meanwhile func()) {
+func (r *replica) mergeWith(right *replica, meanwhile func()) { r.mergeBy(right, meanwhile, false) }
+
+// mergeBy copies the keys if byKeys is set, as when the engine cannot import the files.
+func (r *replica) mergeBy(right *replica, meanwhile func(), byKeys bool) {
 	var union *raftfsm.Union
 	var merged engine.Store
 	var dir string
 	unite := func(leftTail, rightTail *raftfsm.Tail) {
 		merged, dir = r.privateCopy()
 		other, _ := right.privateCopy()
+		if byKeys {
+			other = struct{ engine.Store }{other}
+		}
 		var err error
 		union, err = raftfsm.Unite(r.t.Context(), raftfsm.Half{Copy: merged, Tail: leftTail}, raftfsm.Half{Copy: other, Tail: rightTail})
 		r.must(errors.Join(err, other.Close()))
@@ -131,12 +137,12 @@ func TestSplitAndMergeKeepEveryState(t *testing.T) {
 				}
 			}
 		}
-		for i, at := range []keygroup.Group{1, groups - 1, 4} {
+		for i, at := range []keygroup.Group{1, groups - 1, 4, 3} {
 			work()
 			right = left.splitOff(at)
 			work()
 			compare("after a split")
-			left.mergeWith(right, []func(){work, nil}[i%2])
+			left.mergeBy(right, []func(){work, nil}[i%2], i >= 2)
 			left.restart(false)
 			compare("after a merge")
 		}

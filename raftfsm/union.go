@@ -33,9 +33,8 @@ type handover struct {
 	sessionRows engine.Batch
 }
 
-// Unite builds a Union in the left copy; the right one can be removed afterwards. If the
-// shards still serve, it compares the content hash of every key group with its source.
-// Otherwise an entry is waiting, and the engine's own checksums must do.
+// Unite builds a Union in the left copy; the right one can be removed afterwards. It
+// compares the content hash of every key group with its source.
 func Unite(ctx context.Context, left, right Half) (*Union, error) {
 	u := &Union{store: left.Copy, tails: [2]*Tail{left.Tail, right.Tail}}
 	a := &assembly{ctx: ctx, target: left.Copy}
@@ -47,11 +46,7 @@ func Unite(ctx context.Context, left, right Half) (*Union, error) {
 		a.sources, u.copied[i] = append(a.sources, source{store: store, loaded: l}), l.core.appliedIndex
 	}
 	a.seed = Seed{Range: keygroup.Range{Lo: a.sources[0].core.rng.Lo, Hi: a.sources[1].core.rng.Hi}, Index: 1, Term: 1}
-	steps := []func() error{a.check, a.unite, a.takeIn}
-	if left.Tail != nil {
-		steps = []func() error{a.check, a.unite, a.hashSources, a.clearMeta, a.takeIn, a.seal, a.compare}
-	}
-	for _, step := range steps {
+	for _, step := range []func() error{a.check, a.unite, a.hashSources, a.clearMeta, a.takeIn, a.seal, a.compare} {
 		if err := step(); err != nil {
 			return nil, fmt.Errorf("uniting %s and %s: %w", a.sources[0].core.group, a.sources[1].core.group, err)
 		}
