@@ -27,7 +27,8 @@ const (
 // decides that itself, so a disagreement stays in the replica hashes.
 type expiring struct {
 	driver
-	adds        []atomic.Int64 // by slot
+	adds        []atomic.Int64         // by slot
+	added       atomic.Pointer[string] // the key of the first acknowledged add
 	sums, marks map[*keel.Client]*keel.Reducing[int64]
 }
 
@@ -66,7 +67,7 @@ func (e *expiring) Run(ctx context.Context, n int) {
 			op.Arg = []int64{1 << (number % addsPerKey), timeToLive.Milliseconds()}
 		}
 		op.Key = fmt.Sprintf("%s-%d-%d", e.keys.prefix, slot, number/addsPerKey)
-		w.do(ctx, op, op.F != "read", func(ctx context.Context) ([]int64, error) {
+		outcome := w.do(ctx, op, op.F != "read", func(ctx context.Context) ([]int64, error) {
 			switch op.F {
 			case "add":
 				_, err := e.sums[c].Add(ctx, op.Key, op.Arg[0])
@@ -81,8 +82,29 @@ func (e *expiring) Run(ctx context.Context, n int) {
 			sum, _, err := e.sums[c].Get(ctx, op.Key)
 			return []int64{sum}, err
 		})
+		if op.F == "add" && outcome == history.OK {
+			e.added.CompareAndSwap(nil, &op.Key)
+		}
 	}, nil)
 }
 
-// Final reads nothing: by then every sum may have expired.
-func (*expiring) Final(context.Context) error { return nil }
+// Final reads one sum until it has expired, so that even a short run shows an expiry.
+func (e *expiring) Final(ctx context.Context) error {
+	key := e.added.Load()
+	if key == nil {
+		return nil
+	}
+	giveUp := e.rec.Now() + int64(10*timeToLive) // after faults an expiry may be late
+	return e.finally(ctx, []string{*key}, func(ctx context.Context, w *worker, key string) history.Outcome {
+		var present bool
+		outcome := w.do(ctx, history.Op{F: "read", Key: key}, false, func(ctx context.Context) ([]int64, error) {
+			sum, found, err := e.sums[w.client.product()].Get(ctx, key)
+			present = found
+			return []int64{sum}, err
+		})
+		if present && e.rec.Now() < giveUp {
+			return history.Fail
+		}
+		return outcome
+	})
+}

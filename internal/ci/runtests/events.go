@@ -37,7 +37,7 @@ func (o outcome) name() string {
 // panic, else the first complaint of a test, else the first line.
 func (o outcome) cause() string {
 	lines := strings.Split(o.Detail, "\n")
-	best, rank := "", 0
+	best, last, rank := "", "", 0
 	for i, l := range lines {
 		l = strings.TrimSpace(l)
 		switch {
@@ -47,8 +47,13 @@ func (o outcome) cause() string {
 			if i+2 < len(lines) && strings.Contains(l, "timed out") {
 				best += "; " + strings.TrimSpace(lines[i+1]) + " " + strings.TrimSpace(lines[i+2])
 			}
-		case strings.Contains(l, "_test.go:") && rank < 2:
-			best, rank = l, 2
+		case strings.Contains(l, "the end of the log") && rank == 2:
+			// A test of real nodes logs its progress, then its complaint, then their logs.
+			best = last
+		case strings.Contains(l, "_test.go:"):
+			if last = l; rank < 2 {
+				best, rank = l, 2
+			}
 		case l != "" && rank < 1:
 			best, rank = l, 1
 		}
