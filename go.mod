@@ -2,6 +2,9 @@ module github.com/keelstate/keelstate
 
 go 1.26.8
 
+// An npm package of the console's linter contains Go files.
+ignore ./internal/console/node_modules
+
 require (
 	github.com/HdrHistogram/hdrhistogram-go v1.4.0
 	github.com/anishathalye/porcupine v1.3.1

@@ -84,6 +84,7 @@ func b2f(b bool) float64 {
 // Describe implements prometheus.Collector.
 func (c *collector) Describe(ch chan<- *prometheus.Desc) {
 	describeAccelerations(ch)
+	describeHealth(ch)
 	for _, g := range groupGauges {
 		ch <- g.desc
 	}
@@ -106,6 +107,7 @@ func (c *collector) Describe(ch chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (c *collector) Collect(ch chan<- prometheus.Metric) {
+	c.node.collectHealth(ch)
 	st, err := c.node.NodeStatus(context.Background())
 	if err != nil {
 		return

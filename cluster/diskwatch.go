@@ -41,6 +41,7 @@ type diskWatch struct {
 	shedding atomic.Bool
 	// free and floor are those of the last look, for messages.
 	free, floor atomic.Uint64
+	total       atomic.Uint64
 }
 
 const (
@@ -125,6 +126,7 @@ func (d *diskWatch) checkSpace() {
 	}
 	floor := floorFor(space.Total)
 	d.free.Store(space.Free)
+	d.total.Store(space.Total)
 	d.floor.Store(floor)
 	low := d.low.Load()
 	switch {

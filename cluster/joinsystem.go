@@ -51,10 +51,11 @@ func (n *Node) watchMetadata(s *system.System) {
 }
 
 func (n *Node) systemOptions() system.Options {
+	metrics := n.metrics.group(base.SystemGroup)
 	return system.Options{
 		Options: n.groupOptions(base.SystemGroup), Transport: n.transport,
 		NodeID: n.opts.NodeID, DataDir: n.opts.DataDir, LogMaxBytes: n.opts.LogMaxBytes, LogKeepBytes: n.opts.LogKeepBytes,
-		Fatal: n.fatal, Changed: n.poke,
+		Fatal: n.fatal, Changed: n.poke, Committed: metrics.systemCommit, Synced: metrics.systemRead,
 		CheckSpace: func() error {
 			if !n.disk.low.Load() {
 				return nil

@@ -5,6 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/keelstate/keelstate/internal/activity"
 	"github.com/keelstate/keelstate/internal/base"
 )
 
@@ -47,11 +48,14 @@ type metrics struct {
 	fetched *prometheus.CounterVec
 	// bytes read by scrubs, and parts of replicas that they found damaged.
 	scrubBytes, scrubFindings *prometheus.CounterVec
+	// the recent load of the shards, for the web console.
+	activity *activity.Recorder
 }
 
 func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 	group := []string{"group"}
 	m := &metrics{
+		activity: activity.NewRecorder(),
 		entryRequests: prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "keelstate_entry_requests",
 			Help: "Requests coalesced into one Raft entry.", Buckets: prometheus.ExponentialBuckets(1, 2, 11)}, group),
 		entryBytes: prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "keelstate_entry_bytes",
@@ -124,6 +128,9 @@ type groupMetrics struct {
 
 func (m *metrics) group(id base.GroupID) *groupMetrics {
 	l := id.String()
+	// Alerts need these series before their first increase.
+	m.damaged.WithLabelValues(l)
+	m.scrubFindings.WithLabelValues(l)
 	return &groupMetrics{m: m, label: l,
 		entryRequests: m.entryRequests.WithLabelValues(l), entryBytes: m.entryBytes.WithLabelValues(l),
 		commitSeconds: m.commitSeconds.WithLabelValues(l), readSeconds: m.readSeconds.WithLabelValues(l),
@@ -139,6 +146,24 @@ func (g *groupMetrics) entry(requests, bytes int) {
 func (g *groupMetrics) applied(requests int, d time.Duration) {
 	g.writes.Add(float64(requests))
 	g.commitSeconds.Observe(d.Seconds())
+	g.m.activity.Commit(requests, d)
+}
+
+func (g *groupMetrics) readWaited(d time.Duration) {
+	g.readSeconds.Observe(d.Seconds())
+	g.m.activity.ReadWait(d)
+}
+
+// systemCommit counts a transaction of the system group, which is an entry of its own.
+func (g *groupMetrics) systemCommit(bytes int, d time.Duration) {
+	g.entry(1, bytes)
+	g.writes.Inc()
+	g.commitSeconds.Observe(d.Seconds())
+}
+
+func (g *groupMetrics) systemRead(d time.Duration) {
+	g.reads.Inc()
+	g.readSeconds.Observe(d.Seconds())
 }
 
 func (g *groupMetrics) refused(err error) {

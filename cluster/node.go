@@ -61,6 +61,8 @@ type Node struct {
 	leaders   leaderTable
 	remover   *remover
 	witness   *witness
+	timeline  clusterActivity
+	usage     usageCache
 	// seal is how far the Raft log must reach when it is opened.
 	seal raftlog.Seal
 	// followedVersion is the cluster version last acted on; owned by reconcileLoop.
@@ -182,6 +184,7 @@ func (n *Node) Start() error {
 	n.spawn(n.scrubLoop)
 	n.spawn(n.rescaleLoop)
 	n.spawn(n.policyLoop)
+	n.spawn(func() { n.metrics.activity.Run(n.ctx) })
 	n.spawn(n.backup.CheckpointLoop)
 	return nil
 }

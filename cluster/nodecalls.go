@@ -33,6 +33,8 @@ const (
 	methodRescale       = uint8(19)
 	methodReadIndex     = uint8(21)
 	methodExplain       = uint8(24)
+	methodActivity      = uint8(25)
+	methodUsage         = uint8(26)
 )
 
 // answerPoll answers the term polls of other nodes from memory.
@@ -92,6 +94,8 @@ func (n *Node) openTransport() error {
 	t.Handle(methodLockVersion, n.serveLockVersion)
 	t.Handle(methodRescale, n.serveRescale)
 	t.Handle(methodExplain, n.serveExplain)
+	t.Handle(methodActivity, n.serveActivity)
+	t.Handle(methodUsage, n.serveUsage)
 	n.serveAdmin()
 	n.handleForwarded()
 	return nil

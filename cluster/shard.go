@@ -108,6 +108,7 @@ func (r *replica) submit(ctx context.Context, route Route, req *raftfsm.Request,
 		r.metrics.refused(err)
 	} else {
 		w.done = done
+		r.countWrites(req)
 		err = r.writes.submit(w) // it counts what it refuses
 	}
 	if err != nil {

@@ -34,7 +34,7 @@ func (r *replica) view(ctx context.Context, route Route) (*raftfsm.ReadView, err
 		}
 		return nil, err
 	}
-	r.metrics.readSeconds.Observe(time.Since(start).Seconds())
+	r.metrics.readWaited(time.Since(start))
 	return r.machine.ReadView(route.Epoch, route.Incarnation)
 }
 
@@ -110,6 +110,7 @@ func (r *replica) answerFrom(ctx context.Context, v *raftfsm.ReadView, req *Read
 		}
 		if failed[i] = fillQuery(v.Header, q); failed[i] == nil {
 			queries[i] = q
+			r.node.metrics.activity.Read(int(q.Group), v.M)
 		}
 	}
 	select {

@@ -138,9 +138,7 @@ func (n *Node) serveExplain(ctx context.Context, _ base.NodeID, raw []byte) ([]b
 		choices, err = s.Explain(engine.FamilyID(q.State))
 		return err
 	})
-	if d := v.StateByID(q.State); d != nil && d.TTL.Used() && choices[tuning.Merge].Active == tuning.On {
-		choices[tuning.Merge] = tuning.Choice{Active: tuning.Off, Reason: "with a TTL, an add must read the accumulator"}
-	}
+	noMergeWithTTL(v.StateByID(q.State), choices)
 	return jsonReply(choices, err)
 }
 

@@ -156,6 +156,8 @@ type Stats struct {
 	// Reopen says that the store refuses writes for good, and can be closed and
 	// opened again: what stopped it, a full disk, is over (EN6).
 	Reopen bool
+	// ByFamilyMemtableBytes is the memory of writes that ByFamilyBytes does not count yet.
+	ByFamilyMemtableBytes map[FamilyID]uint64
 }
 
 // Driver opens stores of one implementation. It carries what the stores of one

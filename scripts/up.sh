@@ -34,5 +34,6 @@ found || fail "the cluster is not healthy; see .keelstate/n*.log"
 ctl cluster status
 say
 say "Endpoints: $endpoints (bin/keelctl uses the first by default)"
+say "Console:   http://127.0.0.1:7431/"
 say "Metrics:   http://127.0.0.1:7431/metrics  Logs: .keelstate/n*.log"
 say "make status shows the cluster, make down stops it; its data stays in .keelstate/"

@@ -74,6 +74,9 @@ func startObserver(l net.Listener, reg *prometheus.Registry, c *config, clock *f
 	mux.HandleFunc("/livez", o.live)
 	mux.HandleFunc("/readyz", o.ready)
 	mux.Handle("/metrics", promhttp.HandlerFor(reg, promhttp.HandlerOpts{Registry: reg, MaxRequestsInFlight: 32}))
+	web := o.console(c.nodeID)
+	mux.Handle("/", web)
+	mux.Handle("/console/", web)
 	if c.faultInjection {
 		log.Warn("faults can be injected over HTTP: this node is for tests")
 		serveFailpoints(mux)

@@ -29,7 +29,8 @@ func (s *Store) addStats(st *engine.Stats, f *family) {
 	st.ByFamilyBytes[f.id] = s.property(f, propDiskBytes)
 	st.DiskBytes += st.ByFamilyBytes[f.id]
 	st.Keys += s.property(f, propKeys)
-	st.MemtableBytes += s.property(f, propMemtableBytes)
+	st.ByFamilyMemtableBytes[f.id] = s.property(f, propMemtableBytes)
+	st.MemtableBytes += st.ByFamilyMemtableBytes[f.id]
 	st.PendingCompact += s.property(f, propPendingCompaction)
 	st.Level0Files += int(s.property(f, propLevel0Files))
 	st.WriteStalled = st.WriteStalled || s.property(f, propWriteStopped) != 0 || s.property(f, propDelayedWriteRate) != 0

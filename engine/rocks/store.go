@@ -349,6 +349,7 @@ func (s *Store) Stats() engine.Stats {
 	}
 	defer s.gate.leave()
 	st.ByFamilyBytes = make(map[engine.FamilyID]uint64)
+	st.ByFamilyMemtableBytes = make(map[engine.FamilyID]uint64)
 	for id := range *s.families.Load() {
 		_ = s.inFamily(id, "reading figures", func(f *family) error {
 			s.addStats(&st, f)

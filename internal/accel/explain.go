@@ -22,6 +22,19 @@ func (s *Store) Explain(id engine.FamilyID) (map[string]tuning.Choice, error) {
 	if err != nil {
 		return nil, err
 	}
+	return s.choices(f, storage), nil
+}
+
+// Choices is Explain without a look at the files, so only Active is meaningful. It is
+// nil for a state that the store does not have.
+func (s *Store) Choices(id engine.FamilyID) map[string]tuning.Choice {
+	if f := (*s.families.Load())[id]; f != nil {
+		return s.choices(f, tuning.Storage{})
+	}
+	return nil
+}
+
+func (s *Store) choices(f *family, storage tuning.Storage) map[string]tuning.Choice {
 	s.tuning.Lock()
 	defer s.tuning.Unlock()
 	memtable := f.advisor.Memtable().Unless(f.switches.Memtable)
@@ -43,7 +56,7 @@ func (s *Store) Explain(id engine.FamilyID) (map[string]tuning.Choice, error) {
 	return map[string]tuning.Choice{
 		tuning.Cache: s.explainCache(f), tuning.Memtable: memtable, tuning.Filter: filter,
 		tuning.Merge: merge.Unless(f.switches.Merge), tuning.Compression: compression,
-	}, nil
+	}
 }
 
 func (s *Store) explainCache(f *family) tuning.Choice {

@@ -156,6 +156,8 @@ func mayImport() map[string][]string {
 		"cmd/keelstate-jepsen":         {"internal/base", "internal/buildinfo", "internal/cliout", "jepsen", "client", "cmd/keelstate-jepsen"},
 		"internal/nonkeyed":            {"internal/base", "internal/nonkeyed", "broadcast", "keygroup"},
 		"internal/accel":               {"internal/base", "internal/tuning", "engine"},
+		"internal/activity":            {},
+		"internal/console":             {"internal/activity"},
 		"internal/tuning":              {"internal/base"},
 		"internal/ttl":                 {"internal/base"},
 		"internal/cliout":              {},

@@ -61,6 +61,8 @@ type Group struct {
 	// lateness orders the voters that are asked for a confirmation; owned by the
 	// round that runs.
 	lateness map[raft.ServerID]int
+	// lastPoll is the newest result of PollMembers.
+	lastPoll atomic.Pointer[memberPoll]
 	// Pulse is what liveness is told by.
 	Pulse pulse
 	// transfers guards raft against a second transfer of its office (CL7).

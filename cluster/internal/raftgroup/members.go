@@ -150,5 +150,6 @@ func (g *Group) PollMembers() map[raft.ServerID]transport.TermAnswer {
 			out[r.id] = r.a
 		}
 	}
+	g.lastPoll.Store(&memberPoll{g.Raft.CurrentTerm(), out})
 	return out
 }

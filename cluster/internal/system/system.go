@@ -60,6 +60,10 @@ const (
 // Options are what the system group needs of its node.
 type Options struct {
 	*raftgroup.Options
+	// Committed and Synced are told how long each transaction and linearizable read took.
+	Committed func(bytes int, d time.Duration)
+	Synced    func(time.Duration)
+
 	Transport *transport.Transport
 
 	// These are described in cluster.Options.
@@ -283,6 +287,7 @@ func (s *System) View() (*meta.View, error) { return s.mirror.View() }
 // Sync makes this node's copy at least as new as every change that was
 // acknowledged anywhere before the call: a linearizable read of the metadata.
 func (s *System) Sync(ctx context.Context) (*meta.View, error) {
+	start := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, ProposeTimeout)
 	defer cancel()
 	index, err := s.leaderIndex(ctx)
@@ -292,6 +297,7 @@ func (s *System) Sync(ctx context.Context) (*meta.View, error) {
 	if err := s.Store.WaitForIndex(ctx, index); err != nil {
 		return nil, fmt.Errorf("waiting for the metadata: %w: %w", base.ErrNoQuorum, err)
 	}
+	s.opts.Synced(time.Since(start))
 	return s.View()
 }
 
@@ -387,10 +393,12 @@ func (s *System) proposeHere(ctx context.Context, txn broadcast.Txn) (broadcast.
 		return broadcast.Result{}, err
 	}
 	failpoint.Hit("cluster.metadata.before-propose")
+	start := time.Now()
 	f := s.Raft.Apply(cmd, raftgroup.EnqueueTimeout)
 	if err := s.AwaitIn(ctx, f); err != nil {
 		return broadcast.Result{}, raftgroup.Classify(err)
 	}
+	s.opts.Committed(len(cmd), time.Since(start))
 	r, ok := f.Response().(systemResult)
 	if !ok {
 		return broadcast.Result{}, base.ErrInternal

@@ -1,0 +1,131 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/engine"
+	"github.com/keelstate/keelstate/internal/accel"
+	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/console"
+	"github.com/keelstate/keelstate/internal/nonkeyed"
+	"github.com/keelstate/keelstate/internal/tuning"
+)
+
+// usageMaxAge is how long the sizes of states are reused. Measuring them visits every
+// state in every shard, and all non-keyed state.
+const usageMaxAge = 6 * time.Second
+
+type usageRequest struct {
+	Groups []base.GroupID `json:"groups"`
+}
+
+// usageByState is indexed by state id.
+type usageByState map[uint32]console.Usage
+
+// usageCache is the last measurement, with the number of shards and states at that time.
+type usageCache struct {
+	sync.Mutex
+	at             time.Time
+	shards, states int
+	keyed          usageByState
+	nonKeyed       []nonkeyed.Info
+}
+
+func (n *Node) overviewStates(ctx context.Context, v *meta.View, st *ClusterStatus) (out []console.State) {
+	c, states := &n.usage, v.States()
+	c.Lock()
+	defer c.Unlock()
+	if time.Since(c.at) >= usageMaxAge || c.shards != len(st.Topology.Shards) || c.states != len(states) {
+		c.at, c.shards, c.states, c.keyed = time.Now(), len(st.Topology.Shards), len(states), n.measureStates(ctx, st)
+		c.nonKeyed, _ = nonkeyed.States(v, "") // refused while the cluster cannot have any
+	}
+	for _, d := range states {
+		out = append(out, console.State{Keyspace: d.Keyspace, Name: d.Name, Kind: d.Kind, Function: d.Function,
+			TTLMs: d.TTL.Ms, EventTime: d.TTL.EventTime, Usage: c.keyed[d.ID]})
+	}
+	slices.SortFunc(out, func(a, b console.State) int {
+		return cmp.Or(cmp.Compare(a.Keyspace, b.Keyspace), cmp.Compare(a.Name, b.Name))
+	})
+	for _, s := range c.nonKeyed {
+		out = append(out, console.State{Name: s.Name, Kind: string(s.Kind), Usage: console.Usage{Bytes: uint64(s.Bytes)}})
+	}
+	return out
+}
+
+// measureStates asks one replica of each shard: the leader, or else any intact voter.
+func (n *Node) measureStates(ctx context.Context, st *ClusterStatus) usageByState {
+	reported, requests := reportedReplicas(st), map[base.NodeID]usageRequest{}
+	for _, sh := range st.Topology.Shards {
+		var node base.NodeID
+		for _, r := range sh.Replicas {
+			if s := reported[sh.ID][r.Node]; s.State == "leader" || node == "" && s.Voter && s.Damage == "" {
+				node = r.Node
+			}
+		}
+		if node != "" {
+			requests[node] = usageRequest{append(requests[node].Groups, sh.ID)}
+		}
+	}
+	total := usageByState{}
+	callEach(ctx, n, methodUsage, requests, func(_ base.NodeID, part usageByState, err error) {
+		if err != nil {
+			return // Usage.Shards shows the gap
+		}
+		for id, u := range part {
+			total[id] = total[id].Plus(u)
+		}
+	})
+	return total
+}
+
+func (n *Node) serveUsage(_ context.Context, _ base.NodeID, raw []byte) ([]byte, error) {
+	var q usageRequest
+	if err := json.Unmarshal(raw, &q); err != nil {
+		return nil, base.Invalid("request", err.Error())
+	}
+	v, err := n.metaView()
+	if err != nil {
+		return nil, err
+	}
+	total := usageByState{}
+	for _, r := range n.runningReplicas() {
+		if slices.Contains(q.Groups, r.ID) {
+			r.addUsage(total, v.States())
+		}
+	}
+	return json.Marshal(total)
+}
+
+func (r *replica) addUsage(total usageByState, states []*meta.Declaration) {
+	store, release, err := r.machine.Store()
+	if err != nil {
+		return
+	}
+	defer release()
+	stats := store.Stats()
+	for _, d := range states {
+		id := engine.FamilyID(d.ID)
+		u := console.Usage{Shards: 1, Bytes: stats.ByFamilyBytes[id], MemtableBytes: stats.ByFamilyMemtableBytes[id], Accelerations: map[string]int{}}
+		if s, ok := store.(*accel.Store); ok {
+			choices := s.Choices(id)
+			noMergeWithTTL(d, choices)
+			for name, c := range choices {
+				u.Accelerations[name+"="+c.Active] = 1
+			}
+		}
+		total[d.ID] = total[d.ID].Plus(u)
+	}
+}
+
+// noMergeWithTTL corrects a store's choices, because the store does not know of TTLs.
+func noMergeWithTTL(d *meta.Declaration, choices map[string]tuning.Choice) {
+	if d != nil && d.TTL.Used() && choices[tuning.Merge].Active == tuning.On {
+		choices[tuning.Merge] = tuning.Choice{Active: tuning.Off, Reason: "with a TTL, an add must read the accumulator"}
+	}
+}

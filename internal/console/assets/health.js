@@ -1,0 +1,44 @@
+// The header, the problems and the headline figures.
+
+import { byId, el, show } from "./dom.js";
+import { NONE, count, duration, sum, time } from "./format.js";
+
+const TONES = { healthy: "good", degraded: "warn", unavailable: "bad", "not initialized": "info", disconnected: "bad" };
+
+/** @param {keyof typeof TONES} health */
+export function showVerdict(health) {
+  show("health", health);
+  byId("health").className = TONES[health];
+  document.title = `Keelstate: ${health}`;
+}
+
+/** @param {Overview} o */
+export function showHealth(o) {
+  showVerdict(o.health);
+  show("identity", o.cluster ? `cluster ${o.cluster} · engine ${o.engine} · seen from ${o.answeredBy}` : `node ${o.answeredBy}`);
+  show("problems", ...(o.problems ?? []).map(problem));
+}
+
+/** @param {Problem} p */
+function problem(p) {
+  const card = el(p.critical ? "div.problem.critical" : "div.problem", el("h3", p.title), el("p", p.cause));
+  if (p.remedy) card.append(el("small", p.remedy, " ", p.command ? el("code", p.command) : ""));
+  return card;
+}
+
+/** @param {Overview} overview */
+export function showSummary({ nodes = [], groups = [], checkpoints = [], activity }) {
+  const shards = groups.slice(1);
+  const now = activity.points?.at(-1);
+  const seconds = activity.intervalMs / 1000;
+  const checkpoint = checkpoints.find((c) => c.phase === "completed");
+  const figures = {
+    "Nodes ready": `${nodes.filter((n) => !n.unreachable && !n.notReady).length} of ${nodes.length}`,
+    "Shards with a leader": `${shards.filter((s) => s.leader).length} of ${shards.length}`,
+    "Keys written": now ? `${count(sum(now.writes) / seconds)}/s` : NONE,
+    "Keys read": now ? `${count(sum(now.reads) / seconds)}/s` : NONE,
+    "Write latency, p99": duration(now?.commit?.p99),
+    "Last checkpoint": checkpoint ? time(checkpoint.endedMs) : "none",
+  };
+  show("summary", ...Object.entries(figures).map(([name, value]) => el("div", el("dt", name), el("dd", value))));
+}

@@ -1,0 +1,109 @@
+// The JSON of overview.go, which describes the fields. Empty lists are left out.
+
+interface Overview {
+  cluster: string;
+  answeredBy: string;
+  engine: string;
+  keyGroups: number;
+  health: "healthy" | "degraded" | "unavailable" | "not initialized";
+  problems?: Problem[];
+  nodes?: ClusterNode[];
+  groups?: Group[];
+  states?: State[];
+  checkpoints?: Checkpoint[];
+  operations?: Operation[];
+  activity: Activity;
+}
+
+interface Problem {
+  critical: boolean;
+  title: string;
+  cause: string;
+  remedy?: string;
+  command?: string;
+}
+
+interface ClusterNode {
+  id: string;
+  address: string;
+  zone: string;
+  state: string;
+  version: string;
+  uptimeMs: number;
+  unreachable?: string;
+  notReady?: string;
+}
+
+interface Group {
+  name: string;
+  lo: number;
+  hi: number;
+  leader: string;
+  replicas: Replica[];
+}
+
+interface Replica {
+  node: string;
+  state: string;
+  voter: boolean;
+  votes: boolean;
+  lag: number;
+  bytes: number;
+  damage?: string;
+}
+
+interface State {
+  keyspace: string;
+  name: string;
+  kind: string;
+  function?: string;
+  ttlMs: number;
+  eventTime: boolean;
+  shards: number;
+  bytes: number;
+  memtableBytes: number;
+  accelerations?: Record<string, number>;
+}
+
+interface Checkpoint {
+  number: number;
+  savepoint: boolean;
+  phase: string;
+  error?: string;
+  startedMs: number;
+  endedMs: number;
+  newBytes: number;
+  reusedBytes: number;
+}
+
+interface Operation {
+  id: number;
+  kind: string;
+  subject: string;
+  phase: string;
+  running: boolean;
+  error?: string;
+  startedMs: number;
+  copiedBytes: number;
+  totalBytes: number;
+}
+
+interface Activity {
+  intervalMs: number;
+  groupsPerBin: number;
+  points?: Point[];
+  missing?: string[];
+}
+
+interface Point {
+  ageMs: number;
+  writes?: number[];
+  reads?: number[];
+  commit?: Latency;
+  readWait?: Latency;
+}
+
+interface Latency {
+  p50: number;
+  p99: number;
+}
