@@ -129,7 +129,7 @@ func (w *broadcastWatch) next(ctx context.Context) (*keelstatepb.BroadcastPage, 
 			return nil, deadlineError(ctx.Err(), OutcomeNotApplied)
 		case errors.Is(e, ErrCompacted), errors.Is(e, ErrIncarnation) && (w.accepted || w.after.Number == 0):
 			w.after, w.cause = Revision{}, e
-		case e.Outcome == OutcomeNotApplied && !e.Retryable && !errors.Is(e, ErrDeadline) && (e.Code != codeIdentity || failures >= len(c.candidates())):
+		case e.Outcome == OutcomeNotApplied && !e.Retryable && !errors.Is(e, ErrDeadline) && (!turnedAway(e) || failures >= len(c.candidates())):
 			return nil, tooOld(e)
 		default:
 			w.turn++

@@ -48,6 +48,8 @@ type Client struct {
 		opening chan struct{}        // closed when the session being opened is there or failed
 		lastErr error                // why the topology could not be learned
 		silent  map[string]time.Time // address -> when it last failed to answer
+		denials int                  // topology watches in a row that were denied
+		denied  chan struct{}        // closed and replaced when all endpoints have denied one
 		unwatch context.CancelFunc   // moves the topology watch to the next node
 	}
 }
@@ -72,6 +74,10 @@ func Open(ctx context.Context, endpoints []string, opts ...Option) (*Client, err
 			return nil, err
 		}
 	}
+	if err := c.opts.openCerts(); err != nil {
+		return nil, err
+	}
+	c.mu.denied = make(chan struct{})
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.budget = newBudget(c.opts.retryRatio, c.opts.retryFloor)
 	c.bytes = semaphore.NewWeighted(c.opts.maxBytes)
@@ -86,24 +92,35 @@ func Open(ctx context.Context, endpoints []string, opts ...Option) (*Client, err
 }
 
 // Ready waits until the client knows the cluster. If the context ends first the
-// error says what kept it, for example ErrNotFounded.
+// error says what kept it, for example ErrNotFounded. If every endpoint denies
+// the client, it fails without waiting.
 func (c *Client) Ready(ctx context.Context) error {
+	var denied chan struct{}
+	if c.topo.Load() == nil {
+		c.mu.Lock()
+		denied = c.mu.denied
+		c.mu.Unlock()
+	}
 	select {
 	case <-c.ready:
 		return nil
 	case <-c.ctx.Done():
 		return newError(ErrClosed, OutcomeNotApplied, "")
+	case <-denied:
 	case <-ctx.Done():
-		c.mu.Lock()
-		last := c.mu.lastErr
-		c.mu.Unlock()
-		if last != nil {
-			e := *asError(last)
-			e.Outcome = OutcomeNotApplied
-			return &e
-		}
-		return deadlineError(ctx.Err(), OutcomeNotApplied).at(strings.Join(c.endpoints, ", "))
 	}
+	c.mu.Lock()
+	last := c.mu.lastErr
+	c.mu.Unlock()
+	if last != nil {
+		e := *asError(last)
+		e.Outcome = OutcomeNotApplied
+		return &e
+	}
+	if ctx.Err() == nil {
+		return nil // a topology has arrived since the denial
+	}
+	return deadlineError(ctx.Err(), OutcomeNotApplied).at(strings.Join(c.endpoints, ", "))
 }
 
 // farewell is the longest that Close tells the cluster goodbye: a session that it
@@ -171,6 +188,7 @@ func (c *Client) note(address string, err error) {
 	c.opts.log.Debug("watching the topology ended", "error", e)
 	c.mu.Lock()
 	c.mu.lastErr = e
+	c.noteDenialLocked(e)
 	c.mu.Unlock()
 }
 
@@ -254,8 +272,8 @@ func (c *Client) Call(ctx context.Context, f func(context.Context, grpc.ClientCo
 			}
 			last.Outcome = outcome
 			why = rootCause(why, last)
-			if last.Code == codeIdentity && ctx.Err() == nil {
-				continue // the address is another cluster's by now; others may still be ours
+			if turnedAway(last) && ctx.Err() == nil {
+				continue // other nodes may still accept the client
 			}
 			// f is idempotent, so an unknown outcome is no obstacle.
 			// The server may say that the attempt's time is over just before our

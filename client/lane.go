@@ -2,6 +2,7 @@ package keel
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -292,8 +293,8 @@ func (l *lane) noteEnded(w *write, attempt uint64, e *Error) {
 func (l *lane) finalLocked(w *write, res *keelstatepb.WriteResult, e *Error) {
 	l.session.client.noteIncarnation(e)
 	w.replayed = res.GetReplayed()
-	if w.maybe && !w.replayed && (e.Code == base.ErrUndeclared.Reason || e.Code == base.ErrIncarnation.Reason) {
-		// The state may have been dropped after an attempt was applied.
+	if w.maybe && !w.replayed && (denied(e) || e.Code == base.ErrUndeclared.Reason || e.Code == base.ErrIncarnation.Reason) {
+		// The state may have been dropped, or the role lost, after an attempt was applied.
 		e.Outcome = OutcomeUnknown
 	}
 	l.failures, l.why, l.settling = 0, nil, false
@@ -544,8 +545,12 @@ func (l *lane) end(why *Error) {
 	l.space = make(chan struct{})
 }
 
-// final says that a refusal ends the call. Failures of a stream never do.
+// final says that a refusal ends the call. Failures of a stream do only if a role
+// is missing.
 func final(e *Error, transport error) bool {
+	if errors.Is(e, ErrPermission) {
+		return true
+	}
 	if transport != nil {
 		return false
 	}

@@ -62,7 +62,9 @@ func (c *Client) node(address string) (*node, error) {
 		// allows; servers allow it.
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 3 * time.Second}),
 	}
-	if !c.opts.credentials {
+	if c.opts.certs != nil {
+		dial = append(dial, c.opts.tlsDialOptions()...)
+	} else if !c.opts.credentials {
 		dial = append(dial, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	}
 	dial = append(dial, grpc.WithChainUnaryInterceptor(refuseMalformed, markUnsent, c.nameCluster), grpc.WithChainStreamInterceptor(markUnopened, c.nameClusterOnStream))
@@ -180,7 +182,7 @@ type foreign []string
 // everywhere takes in an answer of a node. It says that another cluster was met at
 // every replica of the shard: then asking again is of no use.
 func (f *foreign) everywhere(c *Client, shard uint64, node string, e *Error) bool {
-	if e.Code != codeIdentity {
+	if !turnedAway(e) {
 		return false
 	}
 	if !slices.Contains(*f, node) {

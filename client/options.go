@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+
+	"github.com/keelstate/keelstate/internal/certs"
 )
 
 // Option changes how Open makes a client.
@@ -17,6 +19,8 @@ type options struct {
 	dial           []grpc.DialOption
 	credentials    bool // dial has transport credentials
 	customDial     bool // dial may hold a dialer of the caller
+	certsDir       string
+	certs          *certs.Store // loaded from certsDir by Open
 	lease          time.Duration
 	attemptTimeout time.Duration
 	callTimeout    time.Duration

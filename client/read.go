@@ -65,7 +65,7 @@ func (c *Client) query(ctx context.Context, groups keygroup.Range, queries []*ke
 		// A stream ends for all its reads, whoever's request it was that broke it:
 		// try again before this one is held to be the one.
 		again := readAgain(e) || e.stream && n < maxBroken
-		if e.Code == codeIdentity {
+		if turnedAway(e) {
 			again = !others.everywhere(c, shard, node, e)
 		}
 		if why = rootCause(why, e); ctx.Err() != nil && again {

@@ -83,7 +83,7 @@ func (c *Client) scanGroups(ctx context.Context, req *keelstatepb.ScanRequest, r
 			}
 			c.noteRead(ctx, req.Shard, node, e)
 			e.Shard, e.Outcome = req.Shard, OutcomeNotApplied
-			again := readAgain(e) || e.Code == codeIdentity && !others.everywhere(c, req.Shard, node, e)
+			again := readAgain(e) || turnedAway(e) && !others.everywhere(c, req.Shard, node, e)
 			if why = rootCause(why, e); ctx.Err() != nil && again {
 				e = expired(ctx.Err(), why)
 			}

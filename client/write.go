@@ -221,7 +221,7 @@ func (c *Client) bare(ctx context.Context, p *part) (*keelstatepb.WriteResult, *
 			e = e.because(why)
 		}
 		why = rootCause(why, e)
-		if e.Code == codeIdentity && !others.everywhere(c, p.shard, node, e) {
+		if turnedAway(e) && !others.everywhere(c, p.shard, node, e) {
 			e.Retryable = true
 		}
 		if e.Outcome != OutcomeNotApplied || !e.Retryable {
@@ -293,7 +293,7 @@ func (c *Client) bareOnce(ctx context.Context, p *part) (*keelstatepb.WriteResul
 func streamError(address string, err error, sent bool) *Error {
 	e := fromNode(address, err)
 	e.Outcome = OutcomeNotApplied
-	if sent && e.Code != codeIdentity { // another cluster's node refuses the stream before it reads from it
+	if sent && !turnedAway(e) && !denied(e) { // such a node refuses the stream before it reads from it
 		e.Outcome = OutcomeUnknown
 	}
 	return e

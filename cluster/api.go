@@ -303,6 +303,11 @@ func (n *Node) States(ctx context.Context, keyspace string) ([]state.Declaration
 
 // OpenSession opens a session with a lease; 0 means DefaultSessionLease.
 func (n *Node) OpenSession(ctx context.Context, lease time.Duration) (base.SessionID, base.Revision, time.Duration, error) {
+	return n.openSession(ctx, lease, func(next base.SessionID) base.SessionID { return next })
+}
+
+// openSession lets pick choose the id, from the next free one upwards.
+func (n *Node) openSession(ctx context.Context, lease time.Duration, pick func(base.SessionID) base.SessionID) (base.SessionID, base.Revision, time.Duration, error) {
 	s, err := n.founded()
 	if err != nil {
 		return 0, 0, 0, err
@@ -312,7 +317,7 @@ func (n *Node) OpenSession(ctx context.Context, lease time.Duration) (base.Sessi
 	}
 	var id base.SessionID
 	rev, err := s.Update(ctx, func(v *meta.View) (broadcast.Txn, error) {
-		id = v.NextSessionID()
+		id = pick(v.NextSessionID())
 		return meta.OpenSessionTxn(v, s.LeaseFromMs(v), id, uint64(lease.Milliseconds()))
 	})
 	failpoint.Hit("cluster.session.opened")

@@ -49,6 +49,9 @@ var reasonCodes = map[base.Reason]codes.Code{
 	base.ErrAlreadyFounded.Reason: codes.AlreadyExists,
 	base.ErrIdentity.Reason:       codes.FailedPrecondition,
 
+	base.ErrUnauthenticated.Reason: codes.Unauthenticated,
+	base.ErrPermission.Reason:      codes.PermissionDenied,
+
 	base.ErrCorrupt.Reason:       codes.DataLoss,
 	base.ErrFormatVersion.Reason: codes.FailedPrecondition,
 	base.ErrCheckpoint.Reason:    codes.Aborted,

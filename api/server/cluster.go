@@ -152,7 +152,7 @@ func (v *clusterService) ListStates(ctx context.Context, r *keelstatepb.ListStat
 
 // OpenSession implements the Cluster service.
 func (v *clusterService) OpenSession(ctx context.Context, r *keelstatepb.OpenSessionRequest) (*keelstatepb.Session, error) {
-	id, rev, lease, err := v.s.backend.OpenSession(ctx, time.Duration(r.GetLeaseMs())*time.Millisecond)
+	id, rev, lease, err := v.s.openSession(ctx, time.Duration(r.GetLeaseMs())*time.Millisecond)
 	if err != nil {
 		return nil, err
 	}

@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"google.golang.org/grpc/peer"
+
+	"github.com/keelstate/keelstate/internal/certs"
+	"github.com/keelstate/keelstate/internal/connlimit"
 )
 
 // connection is a client's connection and the memory that is held for it.
@@ -16,6 +19,11 @@ type connection struct {
 	answers account // of Options.ReadBytes
 	writes  account // of Options.WriteBytes
 	inbox   inbox   // of Options.ReceiveBytes
+
+	counted  *connlimit.Conn
+	secured  *certs.Conn  // nil without TLS
+	probes   atomic.Int64 // of anonymousCalls
+	refusals atomic.Int64 // of anonymousRefusals
 
 	// unsent counts the messages that gRPC has not written yet.
 	unsent atomic.Int64
@@ -32,11 +40,18 @@ type listener struct {
 }
 
 func (l listener) Accept() (net.Conn, error) {
-	nc, err := l.Listener.Accept()
+	nc, err := l.s.gate.Accept(l.Listener)
 	if err != nil {
 		return nil, err
 	}
 	c := l.s.newConnection(nc)
+	c.counted = nc
+	if store := l.s.opts.Certs; store != nil { // below the accounts, which count decrypted bytes
+		c.secured = store.Accept(nc, "h2")
+		c.Conn = c.secured
+	} else if len(l.s.opts.GRPC) > 0 {
+		nc.Establish() // custom credentials may hide the end of the handshake
+	}
 	l.s.connections.Store(c, nil)
 	return c, nil
 }

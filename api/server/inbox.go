@@ -83,7 +83,12 @@ type inboxStats struct{ s *Server }
 
 func (inboxStats) TagConn(ctx context.Context, _ *stats.ConnTagInfo) context.Context { return ctx }
 func (inboxStats) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Context   { return ctx }
-func (inboxStats) HandleConn(context.Context, stats.ConnStats)                       {}
+
+func (h inboxStats) HandleConn(ctx context.Context, event stats.ConnStats) {
+	if _, ok := event.(*stats.ConnBegin); ok {
+		h.s.connectionOf(ctx).handshakeDone()
+	}
+}
 
 func (h inboxStats) HandleRPC(ctx context.Context, event stats.RPCStats) {
 	gone := 0

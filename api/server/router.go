@@ -66,6 +66,9 @@ func (s *Server) newRouter(ctx context.Context, session base.SessionID, keys []s
 		return nil, &base.Error{Cause: base.ErrSessionEnded, Field: "session", Ordinal: -1,
 			Hint: fmt.Sprintf("session %d has ended; open a new one, and treat its unanswered write as unknown", session)}
 	}
+	if err := s.authorizeRouted(ctx, v.Revision(), keys); err != nil {
+		return nil, err
+	}
 	return &router{node: f, view: v}, nil
 }
 

@@ -19,7 +19,10 @@ import (
 
 	"github.com/keelstate/keelstate/api/keelstatepb"
 	"github.com/keelstate/keelstate/engine/state"
+	"github.com/keelstate/keelstate/internal/audit"
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/certs"
+	"github.com/keelstate/keelstate/internal/connlimit"
 )
 
 // Options of a server; the zero value means the documented defaults.
@@ -30,6 +33,8 @@ type Options struct {
 	Registerer prometheus.Registerer
 	// GRPC is passed to the gRPC server, for instance credentials.
 	GRPC []grpc.ServerOption
+	// Certs turns on TLS and the access rules. Default: plaintext, and all is allowed.
+	Certs *certs.Store
 
 	// StreamRequests and StreamBytes bound what one stream holds, from receipt
 	// until the result is sent (SV3). Defaults 4096 and 32 MiB. One request
@@ -53,6 +58,11 @@ type Options struct {
 	// MaxStreams bounds the calls and streams that one connection has open; more
 	// wait at the client. Default 1024.
 	MaxStreams int
+	// MaxCalls bounds the calls and streams of all connections; more are refused with
+	// ErrOverloaded. Default: no bound.
+	MaxCalls int
+	// MaxConnections bounds the connections; more are closed at once. Default 4096.
+	MaxConnections int
 
 	// KeepAlive is how long a connection may be silent before the server asks
 	// whether the client is there, and how long it waits for the answer before
@@ -81,6 +91,7 @@ func (o *Options) EnsureDefaults() {
 	def(&o.WriteBytes, 256<<20)
 	def(&o.ReceiveBytes, 256<<20)
 	def(&o.MaxStreams, 1024)
+	def(&o.MaxConnections, 4096)
 	if o.StallTimeout == 0 {
 		o.StallTimeout = 2 * time.Second
 	}
@@ -101,6 +112,9 @@ type Server struct {
 	grpc    *grpc.Server
 	health  *health.Server
 	hints   addressCache
+	audit   *audit.Log
+	gate    *connlimit.Gate
+	calls   atomic.Int64 // of MaxCalls
 
 	answers     budget       // of ReadBytes
 	writes      budget       // of WriteBytes
@@ -119,12 +133,16 @@ type Server struct {
 // New makes a server; Serve starts it.
 func New(b Backend, o Options) (*Server, error) {
 	o.EnsureDefaults()
+	if _, ok := b.(scopedBackend); o.Certs != nil && !ok {
+		return nil, base.Invalid("Certs", "this backend does not support roles")
+	}
 	m, err := newMetrics(o.Registerer)
 	if err != nil {
 		return nil, err
 	}
 	s := &Server{backend: b, opts: o, logger: o.Logger, metrics: m, draining: make(chan struct{}), health: health.NewServer(),
 		answers: budget{limit: o.ReadBytes}, writes: budget{limit: o.WriteBytes}, outbox: outbox{CodecV2: nameCodec{encoding.GetCodecV2(proto.Name)}}}
+	s.audit, s.gate = audit.New(o.Logger), connlimit.New(connlimit.Default(o.MaxConnections), o.Logger)
 	opts := append([]grpc.ServerOption{
 		grpc.MaxRecvMsgSize(state.MaxMessageBytes),
 		grpc.MaxSendMsgSize(state.MaxMessageBytes),
@@ -134,11 +152,15 @@ func New(b Backend, o Options) (*Server, error) {
 		grpc.InitialConnWindowSize(16 << 20),
 		grpc.WaitForHandlers(true),
 		grpc.MaxConcurrentStreams(uint32(o.MaxStreams)),
+		grpc.MaxHeaderListSize(maxHeaderBytes),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: o.KeepAlive, Timeout: o.KeepAlive}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
-		grpc.ChainUnaryInterceptor(s.interceptUnary),
-		grpc.ChainStreamInterceptor(s.interceptStream),
+		grpc.ChainUnaryInterceptor(refuseUnary, s.interceptUnary, authorizeUnary),
+		grpc.ChainStreamInterceptor(refuseStream, s.interceptStream, authorizeStream),
 	}, o.GRPC...)
+	if o.Certs != nil || o.MaxCalls > 0 { // gRPC takes one tap only, and o.GRPC may have its own
+		opts = append(opts, grpc.InTapHandle(s.admitCall))
+	}
 	s.grpc = grpc.NewServer(opts...)
 	s.grpc.RegisterService(s.receivingInTurns(keelstatepb.State_ServiceDesc), &stateService{s: s})
 	keelstatepb.RegisterClusterServer(s.grpc, &clusterService{s: s})

@@ -63,6 +63,9 @@ func (s *Server) submit(ctx context.Context, method string, route cluster.Route,
 	var once sync.Once // a panic in Submit may come before or after done
 	finish := func(r raftfsm.Result) { once.Do(func() { done(r) }) }
 	err := s.guard(method, func() error {
+		if err := s.authorizeWrite(ctx, route, req); err != nil {
+			return err
+		}
 		s.backend.Submit(ctx, route, req, finish)
 		return nil
 	})
@@ -169,6 +172,9 @@ func (r *readRoom) reserve(ctx context.Context, bytes int) error {
 // read answers one read. The caller then holds the returned bytes of c.answers.
 func (s *Server) read(ctx context.Context, c *connection, r *keelstatepb.ReadRequest) (*keelstatepb.ReadResult, int, error) {
 	req, err := readRequest(r)
+	if err == nil {
+		err = s.authorizeRead(ctx, req)
+	}
 	if err != nil {
 		return nil, 0, err
 	}
@@ -325,6 +331,9 @@ func scanRequest(r *keelstatepb.ScanRequest, quota *quota) (*cluster.ScanRequest
 func (v *stateService) scan(ctx context.Context, r *keelstatepb.ScanRequest, stream grpc.ServerStreamingServer[keelstatepb.ScanPage]) error {
 	quota := newQuota(r.GetLimit())
 	req, err := scanRequest(r, &quota)
+	if err == nil {
+		err = v.s.authorizeState(ctx, req.Route, r.GetState(), readers)
+	}
 	if err != nil {
 		return err
 	}

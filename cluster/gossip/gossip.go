@@ -66,8 +66,9 @@ type Gossip struct {
 	names   resolver
 	boot    uint64
 	list    *memberlist.Memberlist
-	changed chan struct{} // one slot; never closed
-	stop    chan struct{} // closed by Close
+	keyring *memberlist.Keyring // nil without a key
+	changed chan struct{}       // one slot; never closed
+	stop    chan struct{}       // closed by Close
 	wg      sync.WaitGroup
 	once    sync.Once
 
@@ -112,6 +113,7 @@ func Start(o Options) (*Gossip, error) {
 	if g.list, err = memberlist.Create(conf); err != nil {
 		return nil, fmt.Errorf("starting gossip on %s: %w", o.BindAddr, err)
 	}
+	g.keyring = conf.Keyring
 	g.wg.Add(1)
 	go func() {
 		defer g.wg.Done()

@@ -548,6 +548,9 @@ func (c *serverConn) serveRaft(f frame) {
 	if err == nil {
 		err = g.checkTarget(target)
 	}
+	if err == nil {
+		err = c.checkSender(cmd.(raft.WithRPCHeader))
+	}
 	if err != nil {
 		c.replyError(f, err)
 		return

@@ -153,7 +153,7 @@ func (t *Transport) greet(nc net.Conn, target base.NodeID, l lane) (peer Identit
 	if _, err := nc.Write(hello{lane: l, target: target, id: t.Identity()}.encode()); err != nil {
 		return peer, false, fmt.Errorf("sending the handshake to %s: %w", target, err)
 	}
-	h, err := readHello(nc)
+	h, err := readCertifiedHello(nc)
 	if err != nil {
 		return peer, false, fmt.Errorf("greeting %s: %w", target, err)
 	}
@@ -175,7 +175,7 @@ func (t *Transport) welcome(nc net.Conn) (h hello, restricted bool, err error) {
 	if err := nc.SetDeadline(time.Now().Add(max(t.opts.DialTimeout, time.Second))); err != nil {
 		return h, false, fmt.Errorf("starting a handshake: %w", err)
 	}
-	if h, err = readHello(nc); err != nil {
+	if h, err = readCertifiedHello(nc); err != nil {
 		return h, false, err
 	}
 	own := t.Identity()

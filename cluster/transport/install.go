@@ -286,6 +286,9 @@ func (c *serverConn) serveInstall(f frame) {
 	if err == nil {
 		err = g.checkTarget(target)
 	}
+	if err == nil {
+		err = c.checkSender(m)
+	}
 	if err != nil {
 		c.replyError(f, err)
 		return

@@ -84,6 +84,10 @@ var columns = map[string]string{
 	"cluster upgrade finalize": upgradeColumns,
 	"node rejoin":              "node replicas",
 
+	"certs init":   "directory expires",
+	"certs node":   certificateColumns,
+	"certs client": certificateColumns,
+
 	"node add":          rescaleColumns,
 	"node replace":      rescaleColumns,
 	"node drain":        rescaleColumns,

@@ -93,6 +93,8 @@ func exitOf(e *keel.Error) int {
 		return false
 	}
 	switch {
+	case e.Outcome != keel.OutcomeNotApplied && is(keel.ErrPermission, keel.ErrUnauthenticated):
+		return exitUnknown // an attempt before the denial may have been applied
 	case e.Code == "permission_denied" || e.Code == "unauthenticated":
 		return exitPermission
 	case e.Outcome != keel.OutcomeNotApplied:

@@ -145,7 +145,9 @@ func TestEveryCommand(t *testing.T) {
 	const rejoin = "keelctl node rejoin" // it needs a cluster that has lost a node
 	covered[rejoin] = true
 	noteKeys(t, printed, rejoin, rejoinStoppedNode(t))
-	for leaf, stdout := range rescaleCommands(t) {
+	others := rescaleCommands(t)
+	maps.Copy(others, certsCommands(t, t.TempDir()))
+	for leaf, stdout := range others {
 		covered[leaf] = true
 		noteKeys(t, printed, leaf, stdout)
 	}

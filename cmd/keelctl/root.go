@@ -51,6 +51,7 @@ type app struct {
 
 	environment
 	endpoints []string
+	certsDir  string
 	timeout   time.Duration
 	output    string
 	columns   []string
@@ -117,6 +118,7 @@ applied, 2 usage, 3 not found, 4 refused, 5 unavailable, 6 unhealthy,
 	}
 	f := root.PersistentFlags()
 	f.StringSliceVar(&a.endpoints, "endpoints", []string{defaultEndpoint}, "host:port of nodes; one is enough (KEELSTATE_ENDPOINTS)")
+	f.StringVar(&a.certsDir, "certs-dir", "", "directory written by keelctl certs client; turns on TLS (KEELSTATE_CERTS_DIR)")
 	f.DurationVar(&a.timeout, "timeout", defaultTimeout, "time limit of the command, 0 for none; for long operations the default limits only their start (KEELSTATE_TIMEOUT)")
 	f.StringVarP(&a.output, "output", "o", "table", "table, wide, json, yaml, jsonl, or raw for values (KEELSTATE_OUTPUT)")
 	f.StringSliceVar(&a.columns, "columns", nil, "print only these columns or keys of an item")
@@ -125,7 +127,7 @@ applied, 2 usage, 3 not found, 4 refused, 5 unavailable, 6 unhealthy,
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usage(err) })
 	root.AddCommand(a.clusterCommand(), a.nodeCommand(), a.shardCommand(), a.operationCommand(), a.checkpointCommand(), a.savepointCommand(), a.participantCommand(), a.stateCommand(),
 		a.valueCommand(), a.listCommand(), a.mapCommand(), a.reducingCommand(), a.aggregatingCommand(),
-		a.broadcastCommand(), a.opstateCommand(), a.mergeCommand(), a.keysCommand(), a.scanCommand(), a.versionCommand(), a.configCommand())
+		a.broadcastCommand(), a.opstateCommand(), a.mergeCommand(), a.keysCommand(), a.scanCommand(), a.certsCommand(), a.versionCommand(), a.configCommand())
 	addConsistency(root)
 	root.InitDefaultCompletionCmd()
 	a.root = root
@@ -169,6 +171,7 @@ var settings = []setting{
 	{"columns", "columns", ""},
 	{"quiet", "quiet", ""},
 	{"no-input", "no-input", ""},
+	{"certs-dir", "certs-dir", "KEELSTATE_CERTS_DIR"},
 }
 
 // settle takes the environment in, where no flag is given, and checks.
@@ -238,7 +241,7 @@ func (a *app) origin(cmd *cobra.Command, s setting) string {
 // connect opens the client once.
 func (a *app) connect(ctx context.Context) (*keel.Client, error) {
 	if a.client == nil {
-		c, err := keel.Open(ctx, a.endpoints)
+		c, err := keel.Open(ctx, a.endpoints, keel.WithCertsDir(a.certsDir))
 		if err != nil {
 			return nil, err
 		}

@@ -3,7 +3,6 @@
 package main
 
 import (
-	"net/http"
 	"strings"
 )
 
@@ -18,4 +17,4 @@ func armFailpoints(environ []string) error {
 	return nil
 }
 
-func serveFailpoints(*http.ServeMux) {}
+func serveFailpoints(*router) {}

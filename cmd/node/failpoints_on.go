@@ -3,7 +3,6 @@
 package main
 
 import (
-	"net/http"
 	"strings"
 
 	"github.com/keelstate/keelstate/internal/failpoint"
@@ -22,4 +21,4 @@ func armFailpoints(environ []string) error {
 }
 
 // serveFailpoints lets them be armed from outside.
-func serveFailpoints(mux *http.ServeMux) { mux.HandleFunc("/debug/failpoints", failpoint.ServeHTTP) }
+func serveFailpoints(mux *router) { mux.HandleFunc("/debug/failpoints", failpoint.ServeHTTP) }

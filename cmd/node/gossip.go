@@ -9,6 +9,7 @@ import (
 	"github.com/keelstate/keelstate/cluster"
 	"github.com/keelstate/keelstate/cluster/gossip"
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/certs"
 )
 
 // leaveTimeout bounds how long a stop waits to tell the others that it goes.
@@ -40,15 +41,30 @@ func (g *gossiper) Members() []cluster.GossipMember {
 	return out
 }
 
-func (g *gossiper) start(n *cluster.Node) error {
+func (g *gossiper) start(n *cluster.Node, store *certs.Store) error {
 	g.told = g.meta(n)
+	var key []byte
+	if store != nil {
+		key = store.GossipKeys()[0]
+	}
 	running, err := gossip.Start(gossip.Options{BindAddr: g.conf.gossipAddr, AdvertiseAddr: g.conf.advertiseGossip,
-		Seeds: g.conf.join, Meta: g.told, Logger: g.log})
+		Seeds: g.conf.join, Meta: g.told, Key: key, Logger: g.log})
 	if err != nil {
 		return err
 	}
 	g.running.Store(running)
+	if store != nil {
+		g.setKeys(store.GossipKeys())
+	}
 	return nil
+}
+
+func (g *gossiper) setKeys(keys [][]byte) {
+	if running := g.running.Load(); running != nil {
+		if err := running.SetKeys(keys); err != nil {
+			g.log.Error("changing the gossip keys", "error", err)
+		}
+	}
 }
 
 func (g *gossiper) meta(n *cluster.Node) gossip.Meta {

@@ -24,6 +24,8 @@ import (
 	"github.com/keelstate/keelstate/engine/rocks"
 	"github.com/keelstate/keelstate/internal/accel"
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/certs"
+	"github.com/keelstate/keelstate/internal/connlimit"
 	"github.com/keelstate/keelstate/objectstore"
 )
 
@@ -33,6 +35,7 @@ type process struct {
 	log      *slog.Logger
 	registry *prometheus.Registry
 	grpc     net.Listener
+	certs    *certs.Store // nil without TLS
 	driver   engine.Driver
 	objects  objectstore.Store // nil: none is configured
 	attempts objectstore.Store // the same without repeats
@@ -73,6 +76,9 @@ func start(c *config, log *slog.Logger) (_ *process, err error) {
 		}
 	}()
 	if p.grpc, err = listen("grpc-addr", c.grpcAddr, &c.advertiseGRPC); err != nil {
+		return nil, err
+	}
+	if err = p.openCerts(); err != nil {
 		return nil, err
 	}
 	if c.faultInjection {
@@ -131,6 +137,7 @@ func (p *process) startHTTP() error {
 	if err != nil {
 		return err
 	}
+	l = httpListener{l, connlimit.New(connlimit.Default(maxHTTPConnections), p.log), p.certs}
 	p.observer = startObserver(l, p.registry, p.conf, p.clock, p.log)
 	return nil
 }
@@ -175,6 +182,9 @@ func (p *process) startNode() error {
 	if p.objects != nil {
 		o.Objects, o.ObjectsURI, o.RebuildFromStore = p.objects, c.objects.uri, c.objects.rebuildFromStore
 	}
+	if p.certs != nil {
+		o.Network = tlsNetwork{p.certs}
+	}
 	o.Rescale = c.rescale
 	if o.ScrubInterval = c.scrubInterval; c.scrubInterval == 0 {
 		o.ScrubInterval = -1
@@ -199,7 +209,7 @@ func (p *process) startNode() error {
 	if c.gossipAddr == "" {
 		return nil
 	}
-	return p.gossip.start(n)
+	return p.gossip.start(n, p.certs)
 }
 
 // fatal ends the process: the node cannot go on, and whatever it would still do
@@ -220,6 +230,7 @@ var exit = os.Exit
 func (p *process) startServer() error {
 	share := int(p.conf.memory / 8) // docs/config.md, "Memory"
 	s, err := server.New(server.Node(p.node), server.Options{Logger: p.log, Registerer: p.registry,
+		Certs: p.certs, MaxConnections: p.conf.maxConnections, MaxCalls: p.conf.maxStreams,
 		ReadBytes: max(share, 32<<20), WriteBytes: max(share, 64<<20), ReceiveBytes: max(2*share, 128<<20)})
 	if err != nil {
 		return fmt.Errorf("starting the gRPC server: %w", err)
@@ -227,6 +238,9 @@ func (p *process) startServer() error {
 	p.server = s
 	p.loops.Add(1)
 	go p.watchReadiness()
+	if p.certs != nil {
+		p.loops.Go(p.watchCerts)
+	}
 	if p.objects != nil {
 		p.loops.Add(1)
 		go p.watchObjects()

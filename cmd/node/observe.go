@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/grpclog"
 
 	"github.com/keelstate/keelstate/cluster"
+	"github.com/keelstate/keelstate/internal/audit"
 )
 
 func newLogger(c *config, w io.Writer) *slog.Logger {
@@ -70,7 +71,7 @@ type observer struct {
 
 func startObserver(l net.Listener, reg *prometheus.Registry, c *config, clock *faultClock, log *slog.Logger) *observer {
 	o := &observer{}
-	mux := http.NewServeMux()
+	mux := &router{audit: audit.New(log)}
 	mux.HandleFunc("/livez", o.live)
 	mux.HandleFunc("/readyz", o.ready)
 	mux.Handle("/metrics", promhttp.HandlerFor(reg, promhttp.HandlerOpts{Registry: reg, MaxRequestsInFlight: 32}))
@@ -90,7 +91,7 @@ func startObserver(l net.Listener, reg *prometheus.Registry, c *config, clock *f
 		mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
 	}
 	o.server = &http.Server{Handler: mux, ReadHeaderTimeout: 10 * time.Second, MaxHeaderBytes: 64 << 10,
-		WriteTimeout: 30 * time.Second, IdleTimeout: 2 * time.Minute,
+		WriteTimeout: 30 * time.Second, IdleTimeout: 2 * time.Minute, ConnContext: withHTTPConn,
 		ErrorLog: slog.NewLogLogger(log.With("component", "http").Handler(), slog.LevelDebug)}
 	o.wg.Add(1)
 	go func() {

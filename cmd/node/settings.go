@@ -59,6 +59,8 @@ type config struct {
 	logSize                                                      int64
 	objects                                                      objects
 	checkpoints                                                  checkpoints
+	certsDir                                                     string
+	maxConnections, maxStreams                                   int
 	// quick shortens what a node that is alone need not wait for.
 	quick bool
 
@@ -70,6 +72,15 @@ type config struct {
 
 func text(f func(*config) *string) func(*config, string) error {
 	return func(c *config, v string) error { *f(c) = v; return nil }
+}
+
+func positive(f func(*config) *int) func(*config, string) error {
+	return func(c *config, v string) (err error) {
+		if *f(c), err = strconv.Atoi(v); err != nil || *f(c) < 1 {
+			return fmt.Errorf("%q is not a whole number of at least 1", v)
+		}
+		return nil
+	}
 }
 
 // address parses host:port with a numeric port; empty is allowed where empty
@@ -118,6 +129,9 @@ func nodeSettings() []setting {
 		{name: "advertise-gossip-addr", usage: "address that others gossip with", set: advertisedAddress(func(c *config) *string { return &c.advertiseGossip })},
 		{name: "advertise-http-addr", usage: "address that operators use", set: advertisedAddress(func(c *config) *string { return &c.advertiseHTTP })},
 		{name: "join", usage: "gossip addresses of other nodes, separated by commas; does not add a node to the cluster", set: setJoin},
+		{name: "certs-dir", usage: "directory written by keelctl certs node; turns on TLS, roles and gossip encryption", set: text(func(c *config) *string { return &c.certsDir })},
+		{name: "max-connections", def: "4096", usage: "most client connections; more are closed at once", set: positive(func(c *config) *int { return &c.maxConnections })},
+		{name: "max-streams", def: "16384", usage: "most open calls and streams of all clients; more are refused", set: positive(func(c *config) *int { return &c.maxStreams })},
 		{name: "zone", usage: "where this node is; replicas are spread over zones", set: text(func(c *config) *string { return &c.zone })},
 		{name: "pid-file", usage: "write the process id here while running", set: text(func(c *config) *string { return &c.pidFile })},
 		{name: "drain-timeout", def: "30s", usage: "how long a stop waits for leadership transfers and running calls", set: setDrainTimeout},

@@ -27,6 +27,7 @@ const (
 	exitUsage       = 2
 	exitRefused     = 4 // another run has taken over, or another input was counted
 	exitUnavailable = 5
+	exitPermission  = 7
 	exitInterrupted = 130
 )
 
@@ -68,6 +69,8 @@ func exitCode(err error) int {
 	var replaced *job.Replaced
 	var unknown *job.NoPosition
 	switch {
+	case errors.Is(err, keel.ErrPermission), errors.Is(err, keel.ErrUnauthenticated):
+		return exitPermission
 	case errors.As(err, &fenced), errors.As(err, &other), errors.As(err, &replaced), errors.As(err, &unknown), errors.Is(err, keel.ErrConflict):
 		return exitRefused
 	case errors.As(err, &failed), errors.Is(err, keel.ErrUnavailable), errors.Is(err, keel.ErrDeadline), errors.Is(err, keel.ErrNotFounded):
@@ -150,7 +153,7 @@ func precheck(o *options) (rows int64, err error) {
 }
 
 func connect(ctx context.Context, o *options, more ...keel.Option) (*keel.Client, error) {
-	client, err := keel.Open(ctx, o.endpoints, append(more, keel.WithCallTimeout(20*time.Second), keel.WithBackoff(10*time.Millisecond, 200*time.Millisecond))...)
+	client, err := keel.Open(ctx, o.endpoints, append(more, keel.WithCertsDir(o.certsDir), keel.WithCallTimeout(20*time.Second), keel.WithBackoff(10*time.Millisecond, 200*time.Millisecond))...)
 	if err != nil {
 		return nil, err
 	}

@@ -14,6 +14,7 @@ import (
 
 type options struct {
 	endpoints []string
+	certsDir  string
 	keyspace  string
 	input     string // "" only reports, "-" is standard input
 	airports  string // "" none, "-" standard input
@@ -81,6 +82,7 @@ func parse(args []string, getenv func(string) string, stderr io.Writer) (*option
 		endpoints = "127.0.0.1:7401"
 	}
 	f.StringVar(&endpoints, "endpoints", endpoints, "any nodes of the cluster, host:port, separated by commas (KEELSTATE_ENDPOINTS)")
+	f.StringVar(&o.certsDir, "certs-dir", getenv("KEELSTATE_CERTS_DIR"), "directory written by keelctl certs client; turns on TLS (KEELSTATE_CERTS_DIR)")
 	f.StringVar(&o.keyspace, "keyspace", "flights", "keyspace of the states")
 	f.StringVar(&o.input, "input", "", "the flights")
 	f.StringVar(&o.airports, "airports", "", "CSV with the columns iata, city, state: keep it as broadcast state, and add city and state to --report")

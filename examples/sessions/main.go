@@ -48,11 +48,12 @@ type job struct {
 
 func main() {
 	endpoints := flag.String("endpoints", "127.0.0.1:7401", "nodes, separated by commas")
+	certsDir := flag.String("certs-dir", "", "directory written by keelctl certs client; turns on TLS")
 	keyspace := flag.String("keyspace", "sessions", "keyspace of the states")
 	parallelism := flag.Int("parallelism", 2, "number of subtasks")
 	flag.Parse()
 	ctx := context.Background()
-	client, err := keel.Open(ctx, strings.Split(*endpoints, ","))
+	client, err := keel.Open(ctx, strings.Split(*endpoints, ","), keel.WithCertsDir(*certsDir))
 	if err == nil {
 		j := job{client: client, afterClick: func() {}}
 		err = errors.Join(j.run(ctx, *keyspace, *parallelism, flag.Args(), os.Stdout), client.Close(ctx))

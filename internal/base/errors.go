@@ -104,6 +104,10 @@ var (
 	ErrAlreadyFounded = define("already_founded", OutcomeNotApplied, false, "the node already belongs to a cluster")
 	ErrIdentity       = define("identity_mismatch", OutcomeNotApplied, false, "cluster, node or disk identity does not match")
 
+	// Access control.
+	ErrUnauthenticated = define("unauthenticated", OutcomeNotApplied, false, "a certificate is missing or invalid")
+	ErrPermission      = define("permission_denied", OutcomeNotApplied, false, "permission denied")
+
 	// Storage.
 	ErrCorrupt       = define("corrupt", OutcomeUnknown, false, "stored bytes are damaged")
 	ErrFormatVersion = define("format_version", OutcomeUnknown, false, "stored bytes have a format version that this build does not know")
