@@ -44,6 +44,11 @@ func ParseToken(text string) (t Token, err error) {
 	return t, nil
 }
 
+// atLeader undoes the functions above.
+func atLeader(ctx context.Context) context.Context {
+	return context.WithValue(ctx, replicaReadKey{}, nil)
+}
+
 // replicaRead returns nil for a read at the leader.
 func replicaRead(ctx context.Context) *keelstatepb.ReplicaRead {
 	r, _ := ctx.Value(replicaReadKey{}).(*keelstatepb.ReplicaRead)

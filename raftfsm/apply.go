@@ -254,6 +254,7 @@ func (m *Machine) applyDrop(index uint64, ids []engine.FamilyID) {
 
 func (m *Machine) applyWrite(c *Command, out *Outcome) error {
 	m.advanceClock(c.StampMs)
+	m.joined = 0
 	out.Results = make([]Result, len(c.Requests))
 	for i := range c.Requests {
 		if err := m.applyRequest(&c.Requests[i], c.SystemRevision, &out.Results[i]); err != nil {
@@ -293,7 +294,7 @@ func (m *Machine) execute(r *Request, ms []Mutation) (decided, error) {
 	mark := m.tx.Mark()
 	for i := range ms {
 		stamp := state.Stamp{Sequence: m.core.sequence + uint64(i) + 1, ClockMs: m.core.clockMs}
-		if err := m.layout.Apply(m.tx, &m.decls[ms[i].State].Declaration, &ms[i].Mutation, stamp); err != nil {
+		if err := m.applyMutation(&ms[i].Mutation, stamp); err != nil {
 			if !isContent(err) {
 				return decided{}, fmt.Errorf("applying mutation %d: %w", ms[i].Ordinal, err)
 			}

@@ -299,6 +299,9 @@ func (c *Command) readMutation(r *reader, m *Mutation) {
 	case state.OpClear, state.OpWatermark:
 	case state.OpValuePut:
 		m.Value = r.bytes("value")
+	case state.OpJoin:
+		m.Value = r.bytes("ticket")
+		fallthrough
 	case state.OpListAdd, state.OpListUpdate, state.OpAdd:
 		first := len(c.elements)
 		for n := r.count("elements", c.items()); n > 0 && r.err == nil; n-- {

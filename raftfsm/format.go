@@ -242,6 +242,9 @@ func appendMutation(dst []byte, m *state.Mutation) ([]byte, error) {
 	case state.OpClear, state.OpWatermark:
 	case state.OpValuePut:
 		dst = appendBytes(dst, m.Value)
+	case state.OpJoin:
+		dst = appendBytes(dst, m.Value)
+		fallthrough
 	case state.OpListAdd, state.OpListUpdate, state.OpAdd:
 		dst = binary.AppendUvarint(dst, uint64(len(m.Elements)))
 		for _, e := range m.Elements {

@@ -87,6 +87,7 @@ type Machine struct {
 	command  Command // scratch
 	scratch  []byte
 	counts   counts // since the last commit
+	joined   int    // bytes that the joins of this entry have written
 	// advanced says that entries were applied since the last commit.
 	advanced bool
 	// undropped counts tombstones whose family still exists.

@@ -36,21 +36,25 @@ const (
 	// Raises this shard's watermark of the state's keyspace to event_time_ms. The state
 	// has a TTL in event time. There is no key: send it to every shard.
 	MutationOp_MUTATION_OP_WATERMARK MutationOp = 9
+	// Joins records in a Map state of bytes. value is a ticket of 16 bytes, under which the
+	// resulting rows are stored as JoinPage entries. See docs/joins.md.
+	MutationOp_MUTATION_OP_JOIN MutationOp = 10
 )
 
 // Enum value maps for MutationOp.
 var (
 	MutationOp_name = map[int32]string{
-		0: "MUTATION_OP_UNSPECIFIED",
-		1: "MUTATION_OP_VALUE_PUT",
-		2: "MUTATION_OP_CLEAR",
-		3: "MUTATION_OP_LIST_ADD",
-		4: "MUTATION_OP_LIST_UPDATE",
-		5: "MUTATION_OP_MAP_PUT",
-		6: "MUTATION_OP_MAP_REMOVE",
-		7: "MUTATION_OP_ADD",
-		8: "MUTATION_OP_MERGE_NAMESPACES",
-		9: "MUTATION_OP_WATERMARK",
+		0:  "MUTATION_OP_UNSPECIFIED",
+		1:  "MUTATION_OP_VALUE_PUT",
+		2:  "MUTATION_OP_CLEAR",
+		3:  "MUTATION_OP_LIST_ADD",
+		4:  "MUTATION_OP_LIST_UPDATE",
+		5:  "MUTATION_OP_MAP_PUT",
+		6:  "MUTATION_OP_MAP_REMOVE",
+		7:  "MUTATION_OP_ADD",
+		8:  "MUTATION_OP_MERGE_NAMESPACES",
+		9:  "MUTATION_OP_WATERMARK",
+		10: "MUTATION_OP_JOIN",
 	}
 	MutationOp_value = map[string]int32{
 		"MUTATION_OP_UNSPECIFIED":      0,
@@ -63,6 +67,7 @@ var (
 		"MUTATION_OP_ADD":              7,
 		"MUTATION_OP_MERGE_NAMESPACES": 8,
 		"MUTATION_OP_WATERMARK":        9,
+		"MUTATION_OP_JOIN":             10,
 	}
 )
 
@@ -297,6 +302,194 @@ func (x *Namespace) GetValue() []byte {
 	return nil
 }
 
+type JoinRecord struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Value         []byte                 `protobuf:"bytes,1,opt,name=value,proto3" json:"value,omitempty"`
+	Right         bool                   `protobuf:"varint,2,opt,name=right,proto3" json:"right,omitempty"`     // of the right stream, not the left
+	Retract       bool                   `protobuf:"varint,3,opt,name=retract,proto3" json:"retract,omitempty"` // take back one equal record
+	Outer         bool                   `protobuf:"varint,4,opt,name=outer,proto3" json:"outer,omitempty"`     // it gets a row while it has no partner
+	EventTimeMs   *uint64                `protobuf:"varint,5,opt,name=event_time_ms,json=eventTimeMs,proto3,oneof" json:"event_time_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JoinRecord) Reset() {
+	*x = JoinRecord{}
+	mi := &file_keelstate_v1_state_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JoinRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JoinRecord) ProtoMessage() {}
+
+func (x *JoinRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_keelstate_v1_state_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JoinRecord.ProtoReflect.Descriptor instead.
+func (*JoinRecord) Descriptor() ([]byte, []int) {
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *JoinRecord) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+func (x *JoinRecord) GetRight() bool {
+	if x != nil {
+		return x.Right
+	}
+	return false
+}
+
+func (x *JoinRecord) GetRetract() bool {
+	if x != nil {
+		return x.Retract
+	}
+	return false
+}
+
+func (x *JoinRecord) GetOuter() bool {
+	if x != nil {
+		return x.Outer
+	}
+	return false
+}
+
+func (x *JoinRecord) GetEventTimeMs() uint64 {
+	if x != nil && x.EventTimeMs != nil {
+		return *x.EventTimeMs
+	}
+	return 0
+}
+
+type JoinPage struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Rows          []*JoinRow             `protobuf:"bytes,1,rep,name=rows,proto3" json:"rows,omitempty"`
+	More          bool                   `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"` // another page follows
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JoinPage) Reset() {
+	*x = JoinPage{}
+	mi := &file_keelstate_v1_state_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JoinPage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JoinPage) ProtoMessage() {}
+
+func (x *JoinPage) ProtoReflect() protoreflect.Message {
+	mi := &file_keelstate_v1_state_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JoinPage.ProtoReflect.Descriptor instead.
+func (*JoinPage) Descriptor() ([]byte, []int) {
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *JoinPage) GetRows() []*JoinRow {
+	if x != nil {
+		return x.Rows
+	}
+	return nil
+}
+
+func (x *JoinPage) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
+type JoinRow struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Left          []byte                 `protobuf:"bytes,1,opt,name=left,proto3,oneof" json:"left,omitempty"`
+	Right         []byte                 `protobuf:"bytes,2,opt,name=right,proto3,oneof" json:"right,omitempty"`
+	Retract       bool                   `protobuf:"varint,3,opt,name=retract,proto3" json:"retract,omitempty"` // takes back an equal earlier row
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JoinRow) Reset() {
+	*x = JoinRow{}
+	mi := &file_keelstate_v1_state_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JoinRow) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JoinRow) ProtoMessage() {}
+
+func (x *JoinRow) ProtoReflect() protoreflect.Message {
+	mi := &file_keelstate_v1_state_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JoinRow.ProtoReflect.Descriptor instead.
+func (*JoinRow) Descriptor() ([]byte, []int) {
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *JoinRow) GetLeft() []byte {
+	if x != nil {
+		return x.Left
+	}
+	return nil
+}
+
+func (x *JoinRow) GetRight() []byte {
+	if x != nil {
+		return x.Right
+	}
+	return nil
+}
+
+func (x *JoinRow) GetRetract() bool {
+	if x != nil {
+		return x.Retract
+	}
+	return false
+}
+
 type MapEntry struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	UserKey       []byte                 `protobuf:"bytes,1,opt,name=user_key,json=userKey,proto3" json:"user_key,omitempty"`
@@ -309,7 +502,7 @@ type MapEntry struct {
 
 func (x *MapEntry) Reset() {
 	*x = MapEntry{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[1]
+	mi := &file_keelstate_v1_state_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -321,7 +514,7 @@ func (x *MapEntry) String() string {
 func (*MapEntry) ProtoMessage() {}
 
 func (x *MapEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[1]
+	mi := &file_keelstate_v1_state_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -334,7 +527,7 @@ func (x *MapEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapEntry.ProtoReflect.Descriptor instead.
 func (*MapEntry) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{1}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *MapEntry) GetUserKey() []byte {
@@ -378,13 +571,14 @@ type Mutation struct {
 	Sources       []*NamespaceRef        `protobuf:"bytes,9,rep,name=sources,proto3" json:"sources,omitempty"`                                        // MERGE_NAMESPACES
 	NullElements  []uint32               `protobuf:"varint,10,rep,packed,name=null_elements,json=nullElements,proto3" json:"null_elements,omitempty"` // indices of elements that are null: refused, naming them
 	EventTimeMs   *uint64                `protobuf:"varint,11,opt,name=event_time_ms,json=eventTimeMs,proto3,oneof" json:"event_time_ms,omitempty"`   // since 1970; used by states with a TTL in event time
+	Records       []*JoinRecord          `protobuf:"bytes,12,rep,name=records,proto3" json:"records,omitempty"`                                       // JOIN
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Mutation) Reset() {
 	*x = Mutation{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[2]
+	mi := &file_keelstate_v1_state_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -396,7 +590,7 @@ func (x *Mutation) String() string {
 func (*Mutation) ProtoMessage() {}
 
 func (x *Mutation) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[2]
+	mi := &file_keelstate_v1_state_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -409,7 +603,7 @@ func (x *Mutation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mutation.ProtoReflect.Descriptor instead.
 func (*Mutation) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{2}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Mutation) GetOrdinal() uint32 {
@@ -489,6 +683,13 @@ func (x *Mutation) GetEventTimeMs() uint64 {
 	return 0
 }
 
+func (x *Mutation) GetRecords() []*JoinRecord {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
 // NamespaceRef is a namespace in a list: absent = the void namespace.
 type NamespaceRef struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -499,7 +700,7 @@ type NamespaceRef struct {
 
 func (x *NamespaceRef) Reset() {
 	*x = NamespaceRef{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[3]
+	mi := &file_keelstate_v1_state_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -511,7 +712,7 @@ func (x *NamespaceRef) String() string {
 func (*NamespaceRef) ProtoMessage() {}
 
 func (x *NamespaceRef) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[3]
+	mi := &file_keelstate_v1_state_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -524,7 +725,7 @@ func (x *NamespaceRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespaceRef.ProtoReflect.Descriptor instead.
 func (*NamespaceRef) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{3}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *NamespaceRef) GetNamespace() *Namespace {
@@ -550,7 +751,7 @@ type Precondition struct {
 
 func (x *Precondition) Reset() {
 	*x = Precondition{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[4]
+	mi := &file_keelstate_v1_state_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -562,7 +763,7 @@ func (x *Precondition) String() string {
 func (*Precondition) ProtoMessage() {}
 
 func (x *Precondition) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[4]
+	mi := &file_keelstate_v1_state_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -575,7 +776,7 @@ func (x *Precondition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Precondition.ProtoReflect.Descriptor instead.
 func (*Precondition) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{4}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Precondition) GetState() uint32 {
@@ -663,7 +864,7 @@ type WriteRequest struct {
 
 func (x *WriteRequest) Reset() {
 	*x = WriteRequest{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[5]
+	mi := &file_keelstate_v1_state_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -675,7 +876,7 @@ func (x *WriteRequest) String() string {
 func (*WriteRequest) ProtoMessage() {}
 
 func (x *WriteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[5]
+	mi := &file_keelstate_v1_state_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -688,7 +889,7 @@ func (x *WriteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteRequest.ProtoReflect.Descriptor instead.
 func (*WriteRequest) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{5}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *WriteRequest) GetTag() uint64 {
@@ -801,7 +1002,7 @@ type WriteResult struct {
 
 func (x *WriteResult) Reset() {
 	*x = WriteResult{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[6]
+	mi := &file_keelstate_v1_state_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -813,7 +1014,7 @@ func (x *WriteResult) String() string {
 func (*WriteResult) ProtoMessage() {}
 
 func (x *WriteResult) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[6]
+	mi := &file_keelstate_v1_state_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -826,7 +1027,7 @@ func (x *WriteResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteResult.ProtoReflect.Descriptor instead.
 func (*WriteResult) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{6}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *WriteResult) GetTag() uint64 {
@@ -866,7 +1067,7 @@ type WriteBatch struct {
 
 func (x *WriteBatch) Reset() {
 	*x = WriteBatch{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[7]
+	mi := &file_keelstate_v1_state_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -878,7 +1079,7 @@ func (x *WriteBatch) String() string {
 func (*WriteBatch) ProtoMessage() {}
 
 func (x *WriteBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[7]
+	mi := &file_keelstate_v1_state_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -891,7 +1092,7 @@ func (x *WriteBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteBatch.ProtoReflect.Descriptor instead.
 func (*WriteBatch) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{7}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *WriteBatch) GetRequests() []*WriteRequest {
@@ -910,7 +1111,7 @@ type WriteResults struct {
 
 func (x *WriteResults) Reset() {
 	*x = WriteResults{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[8]
+	mi := &file_keelstate_v1_state_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -922,7 +1123,7 @@ func (x *WriteResults) String() string {
 func (*WriteResults) ProtoMessage() {}
 
 func (x *WriteResults) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[8]
+	mi := &file_keelstate_v1_state_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -935,7 +1136,7 @@ func (x *WriteResults) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteResults.ProtoReflect.Descriptor instead.
 func (*WriteResults) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{8}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *WriteResults) GetResults() []*WriteResult {
@@ -962,7 +1163,7 @@ type Query struct {
 
 func (x *Query) Reset() {
 	*x = Query{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[9]
+	mi := &file_keelstate_v1_state_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -974,7 +1175,7 @@ func (x *Query) String() string {
 func (*Query) ProtoMessage() {}
 
 func (x *Query) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[9]
+	mi := &file_keelstate_v1_state_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -987,7 +1188,7 @@ func (x *Query) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Query.ProtoReflect.Descriptor instead.
 func (*Query) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{9}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Query) GetState() uint32 {
@@ -1072,7 +1273,7 @@ type Answer struct {
 
 func (x *Answer) Reset() {
 	*x = Answer{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[10]
+	mi := &file_keelstate_v1_state_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1084,7 +1285,7 @@ func (x *Answer) String() string {
 func (*Answer) ProtoMessage() {}
 
 func (x *Answer) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[10]
+	mi := &file_keelstate_v1_state_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1097,7 +1298,7 @@ func (x *Answer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Answer.ProtoReflect.Descriptor instead.
 func (*Answer) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{10}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Answer) GetFound() bool {
@@ -1181,7 +1382,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[11]
+	mi := &file_keelstate_v1_state_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1193,7 +1394,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[11]
+	mi := &file_keelstate_v1_state_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1206,7 +1407,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{11}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ReadRequest) GetTag() uint64 {
@@ -1287,7 +1488,7 @@ type ReplicaRead struct {
 
 func (x *ReplicaRead) Reset() {
 	*x = ReplicaRead{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[12]
+	mi := &file_keelstate_v1_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1299,7 +1500,7 @@ func (x *ReplicaRead) String() string {
 func (*ReplicaRead) ProtoMessage() {}
 
 func (x *ReplicaRead) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[12]
+	mi := &file_keelstate_v1_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1312,7 +1513,7 @@ func (x *ReplicaRead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaRead.ProtoReflect.Descriptor instead.
 func (*ReplicaRead) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{12}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ReplicaRead) GetBound() isReplicaRead_Bound {
@@ -1370,7 +1571,7 @@ type ReadResult struct {
 
 func (x *ReadResult) Reset() {
 	*x = ReadResult{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[13]
+	mi := &file_keelstate_v1_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1382,7 +1583,7 @@ func (x *ReadResult) String() string {
 func (*ReadResult) ProtoMessage() {}
 
 func (x *ReadResult) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[13]
+	mi := &file_keelstate_v1_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1395,7 +1596,7 @@ func (x *ReadResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResult.ProtoReflect.Descriptor instead.
 func (*ReadResult) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{13}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ReadResult) GetTag() uint64 {
@@ -1435,7 +1636,7 @@ type ReadBatch struct {
 
 func (x *ReadBatch) Reset() {
 	*x = ReadBatch{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[14]
+	mi := &file_keelstate_v1_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1447,7 +1648,7 @@ func (x *ReadBatch) String() string {
 func (*ReadBatch) ProtoMessage() {}
 
 func (x *ReadBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[14]
+	mi := &file_keelstate_v1_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1460,7 +1661,7 @@ func (x *ReadBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadBatch.ProtoReflect.Descriptor instead.
 func (*ReadBatch) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{14}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ReadBatch) GetRequests() []*ReadRequest {
@@ -1479,7 +1680,7 @@ type ReadResults struct {
 
 func (x *ReadResults) Reset() {
 	*x = ReadResults{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[15]
+	mi := &file_keelstate_v1_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1491,7 +1692,7 @@ func (x *ReadResults) String() string {
 func (*ReadResults) ProtoMessage() {}
 
 func (x *ReadResults) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[15]
+	mi := &file_keelstate_v1_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1504,7 +1705,7 @@ func (x *ReadResults) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResults.ProtoReflect.Descriptor instead.
 func (*ReadResults) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{15}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ReadResults) GetResults() []*ReadResult {
@@ -1539,7 +1740,7 @@ type ScanRequest struct {
 
 func (x *ScanRequest) Reset() {
 	*x = ScanRequest{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[16]
+	mi := &file_keelstate_v1_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1551,7 +1752,7 @@ func (x *ScanRequest) String() string {
 func (*ScanRequest) ProtoMessage() {}
 
 func (x *ScanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[16]
+	mi := &file_keelstate_v1_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1564,7 +1765,7 @@ func (x *ScanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanRequest.ProtoReflect.Descriptor instead.
 func (*ScanRequest) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{16}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ScanRequest) GetShard() uint64 {
@@ -1698,7 +1899,7 @@ type ScanItem struct {
 
 func (x *ScanItem) Reset() {
 	*x = ScanItem{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[17]
+	mi := &file_keelstate_v1_state_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1710,7 +1911,7 @@ func (x *ScanItem) String() string {
 func (*ScanItem) ProtoMessage() {}
 
 func (x *ScanItem) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[17]
+	mi := &file_keelstate_v1_state_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1723,7 +1924,7 @@ func (x *ScanItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanItem.ProtoReflect.Descriptor instead.
 func (*ScanItem) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{17}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ScanItem) GetGroup() uint32 {
@@ -1765,7 +1966,7 @@ type ScanPage struct {
 
 func (x *ScanPage) Reset() {
 	*x = ScanPage{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[18]
+	mi := &file_keelstate_v1_state_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1777,7 +1978,7 @@ func (x *ScanPage) String() string {
 func (*ScanPage) ProtoMessage() {}
 
 func (x *ScanPage) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[18]
+	mi := &file_keelstate_v1_state_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1790,7 +1991,7 @@ func (x *ScanPage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanPage.ProtoReflect.Descriptor instead.
 func (*ScanPage) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{18}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ScanPage) GetItems() []*ScanItem {
@@ -1820,12 +2021,29 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\n" +
 	"\x18keelstate/v1/state.proto\x12\fkeelstate.v1\x1a\x19keelstate/v1/common.proto\"!\n" +
 	"\tNamespace\x12\x14\n" +
-	"\x05value\x18\x01 \x01(\fR\x05value\"i\n" +
+	"\x05value\x18\x01 \x01(\fR\x05value\"\xa3\x01\n" +
+	"\n" +
+	"JoinRecord\x12\x14\n" +
+	"\x05value\x18\x01 \x01(\fR\x05value\x12\x14\n" +
+	"\x05right\x18\x02 \x01(\bR\x05right\x12\x18\n" +
+	"\aretract\x18\x03 \x01(\bR\aretract\x12\x14\n" +
+	"\x05outer\x18\x04 \x01(\bR\x05outer\x12'\n" +
+	"\revent_time_ms\x18\x05 \x01(\x04H\x00R\veventTimeMs\x88\x01\x01B\x10\n" +
+	"\x0e_event_time_ms\"I\n" +
+	"\bJoinPage\x12)\n" +
+	"\x04rows\x18\x01 \x03(\v2\x15.keelstate.v1.JoinRowR\x04rows\x12\x12\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\"j\n" +
+	"\aJoinRow\x12\x17\n" +
+	"\x04left\x18\x01 \x01(\fH\x00R\x04left\x88\x01\x01\x12\x19\n" +
+	"\x05right\x18\x02 \x01(\fH\x01R\x05right\x88\x01\x01\x12\x18\n" +
+	"\aretract\x18\x03 \x01(\bR\aretractB\a\n" +
+	"\x05_leftB\b\n" +
+	"\x06_right\"i\n" +
 	"\bMapEntry\x12\x19\n" +
 	"\buser_key\x18\x01 \x01(\fR\auserKey\x12\x12\n" +
 	"\x04null\x18\x02 \x01(\bR\x04null\x12\x14\n" +
 	"\x05value\x18\x03 \x01(\fR\x05value\x12\x18\n" +
-	"\aversion\x18\x04 \x01(\x04R\aversion\"\xa7\x03\n" +
+	"\aversion\x18\x04 \x01(\x04R\aversion\"\xdb\x03\n" +
 	"\bMutation\x12\x18\n" +
 	"\aordinal\x18\x01 \x01(\rR\aordinal\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\rR\x05state\x12(\n" +
@@ -1838,7 +2056,8 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\asources\x18\t \x03(\v2\x1a.keelstate.v1.NamespaceRefR\asources\x12#\n" +
 	"\rnull_elements\x18\n" +
 	" \x03(\rR\fnullElements\x12'\n" +
-	"\revent_time_ms\x18\v \x01(\x04H\x00R\veventTimeMs\x88\x01\x01B\x10\n" +
+	"\revent_time_ms\x18\v \x01(\x04H\x00R\veventTimeMs\x88\x01\x01\x122\n" +
+	"\arecords\x18\f \x03(\v2\x18.keelstate.v1.JoinRecordR\arecordsB\x10\n" +
 	"\x0e_event_time_ms\"E\n" +
 	"\fNamespaceRef\x125\n" +
 	"\tnamespace\x18\x01 \x01(\v2\x17.keelstate.v1.NamespaceR\tnamespace\"\x8e\x02\n" +
@@ -1954,7 +2173,7 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\bScanPage\x12,\n" +
 	"\x05items\x18\x01 \x03(\v2\x16.keelstate.v1.ScanItemR\x05items\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\fR\x06cursor\x12)\n" +
-	"\x05token\x18\x03 \x01(\v2\x13.keelstate.v1.TokenR\x05token*\x99\x02\n" +
+	"\x05token\x18\x03 \x01(\v2\x13.keelstate.v1.TokenR\x05token*\xaf\x02\n" +
 	"\n" +
 	"MutationOp\x12\x1b\n" +
 	"\x17MUTATION_OP_UNSPECIFIED\x10\x00\x12\x19\n" +
@@ -1966,7 +2185,9 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\x16MUTATION_OP_MAP_REMOVE\x10\x06\x12\x13\n" +
 	"\x0fMUTATION_OP_ADD\x10\a\x12 \n" +
 	"\x1cMUTATION_OP_MERGE_NAMESPACES\x10\b\x12\x19\n" +
-	"\x15MUTATION_OP_WATERMARK\x10\t*\xca\x01\n" +
+	"\x15MUTATION_OP_WATERMARK\x10\t\x12\x14\n" +
+	"\x10MUTATION_OP_JOIN\x10\n" +
+	"*\xca\x01\n" +
 	"\x10PreconditionKind\x12!\n" +
 	"\x1dPRECONDITION_KIND_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18PRECONDITION_KIND_ABSENT\x10\x01\x12\x1d\n" +
@@ -2004,85 +2225,90 @@ func file_keelstate_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_keelstate_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_keelstate_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_keelstate_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_keelstate_v1_state_proto_goTypes = []any{
 	(MutationOp)(0),       // 0: keelstate.v1.MutationOp
 	(PreconditionKind)(0), // 1: keelstate.v1.PreconditionKind
 	(QueryKind)(0),        // 2: keelstate.v1.QueryKind
 	(Consistency)(0),      // 3: keelstate.v1.Consistency
 	(*Namespace)(nil),     // 4: keelstate.v1.Namespace
-	(*MapEntry)(nil),      // 5: keelstate.v1.MapEntry
-	(*Mutation)(nil),      // 6: keelstate.v1.Mutation
-	(*NamespaceRef)(nil),  // 7: keelstate.v1.NamespaceRef
-	(*Precondition)(nil),  // 8: keelstate.v1.Precondition
-	(*WriteRequest)(nil),  // 9: keelstate.v1.WriteRequest
-	(*WriteResult)(nil),   // 10: keelstate.v1.WriteResult
-	(*WriteBatch)(nil),    // 11: keelstate.v1.WriteBatch
-	(*WriteResults)(nil),  // 12: keelstate.v1.WriteResults
-	(*Query)(nil),         // 13: keelstate.v1.Query
-	(*Answer)(nil),        // 14: keelstate.v1.Answer
-	(*ReadRequest)(nil),   // 15: keelstate.v1.ReadRequest
-	(*ReplicaRead)(nil),   // 16: keelstate.v1.ReplicaRead
-	(*ReadResult)(nil),    // 17: keelstate.v1.ReadResult
-	(*ReadBatch)(nil),     // 18: keelstate.v1.ReadBatch
-	(*ReadResults)(nil),   // 19: keelstate.v1.ReadResults
-	(*ScanRequest)(nil),   // 20: keelstate.v1.ScanRequest
-	(*ScanItem)(nil),      // 21: keelstate.v1.ScanItem
-	(*ScanPage)(nil),      // 22: keelstate.v1.ScanPage
-	(*ErrorDetail)(nil),   // 23: keelstate.v1.ErrorDetail
-	(*Token)(nil),         // 24: keelstate.v1.Token
-	(*Range)(nil),         // 25: keelstate.v1.Range
+	(*JoinRecord)(nil),    // 5: keelstate.v1.JoinRecord
+	(*JoinPage)(nil),      // 6: keelstate.v1.JoinPage
+	(*JoinRow)(nil),       // 7: keelstate.v1.JoinRow
+	(*MapEntry)(nil),      // 8: keelstate.v1.MapEntry
+	(*Mutation)(nil),      // 9: keelstate.v1.Mutation
+	(*NamespaceRef)(nil),  // 10: keelstate.v1.NamespaceRef
+	(*Precondition)(nil),  // 11: keelstate.v1.Precondition
+	(*WriteRequest)(nil),  // 12: keelstate.v1.WriteRequest
+	(*WriteResult)(nil),   // 13: keelstate.v1.WriteResult
+	(*WriteBatch)(nil),    // 14: keelstate.v1.WriteBatch
+	(*WriteResults)(nil),  // 15: keelstate.v1.WriteResults
+	(*Query)(nil),         // 16: keelstate.v1.Query
+	(*Answer)(nil),        // 17: keelstate.v1.Answer
+	(*ReadRequest)(nil),   // 18: keelstate.v1.ReadRequest
+	(*ReplicaRead)(nil),   // 19: keelstate.v1.ReplicaRead
+	(*ReadResult)(nil),    // 20: keelstate.v1.ReadResult
+	(*ReadBatch)(nil),     // 21: keelstate.v1.ReadBatch
+	(*ReadResults)(nil),   // 22: keelstate.v1.ReadResults
+	(*ScanRequest)(nil),   // 23: keelstate.v1.ScanRequest
+	(*ScanItem)(nil),      // 24: keelstate.v1.ScanItem
+	(*ScanPage)(nil),      // 25: keelstate.v1.ScanPage
+	(*ErrorDetail)(nil),   // 26: keelstate.v1.ErrorDetail
+	(*Token)(nil),         // 27: keelstate.v1.Token
+	(*Range)(nil),         // 28: keelstate.v1.Range
 }
 var file_keelstate_v1_state_proto_depIdxs = []int32{
-	0,  // 0: keelstate.v1.Mutation.op:type_name -> keelstate.v1.MutationOp
-	4,  // 1: keelstate.v1.Mutation.namespace:type_name -> keelstate.v1.Namespace
-	5,  // 2: keelstate.v1.Mutation.entries:type_name -> keelstate.v1.MapEntry
-	7,  // 3: keelstate.v1.Mutation.sources:type_name -> keelstate.v1.NamespaceRef
-	4,  // 4: keelstate.v1.NamespaceRef.namespace:type_name -> keelstate.v1.Namespace
-	1,  // 5: keelstate.v1.Precondition.kind:type_name -> keelstate.v1.PreconditionKind
-	4,  // 6: keelstate.v1.Precondition.namespace:type_name -> keelstate.v1.Namespace
-	8,  // 7: keelstate.v1.WriteRequest.preconditions:type_name -> keelstate.v1.Precondition
-	6,  // 8: keelstate.v1.WriteRequest.mutations:type_name -> keelstate.v1.Mutation
-	23, // 9: keelstate.v1.WriteResult.error:type_name -> keelstate.v1.ErrorDetail
-	24, // 10: keelstate.v1.WriteResult.token:type_name -> keelstate.v1.Token
-	9,  // 11: keelstate.v1.WriteBatch.requests:type_name -> keelstate.v1.WriteRequest
-	10, // 12: keelstate.v1.WriteResults.results:type_name -> keelstate.v1.WriteResult
-	2,  // 13: keelstate.v1.Query.kind:type_name -> keelstate.v1.QueryKind
-	4,  // 14: keelstate.v1.Query.namespace:type_name -> keelstate.v1.Namespace
-	5,  // 15: keelstate.v1.Answer.entries:type_name -> keelstate.v1.MapEntry
-	23, // 16: keelstate.v1.Answer.error:type_name -> keelstate.v1.ErrorDetail
-	3,  // 17: keelstate.v1.ReadRequest.consistency:type_name -> keelstate.v1.Consistency
-	13, // 18: keelstate.v1.ReadRequest.queries:type_name -> keelstate.v1.Query
-	16, // 19: keelstate.v1.ReadRequest.replica:type_name -> keelstate.v1.ReplicaRead
-	24, // 20: keelstate.v1.ReplicaRead.at_least:type_name -> keelstate.v1.Token
-	23, // 21: keelstate.v1.ReadResult.error:type_name -> keelstate.v1.ErrorDetail
-	14, // 22: keelstate.v1.ReadResult.answers:type_name -> keelstate.v1.Answer
-	24, // 23: keelstate.v1.ReadResult.token:type_name -> keelstate.v1.Token
-	15, // 24: keelstate.v1.ReadBatch.requests:type_name -> keelstate.v1.ReadRequest
-	17, // 25: keelstate.v1.ReadResults.results:type_name -> keelstate.v1.ReadResult
-	3,  // 26: keelstate.v1.ScanRequest.consistency:type_name -> keelstate.v1.Consistency
-	25, // 27: keelstate.v1.ScanRequest.range:type_name -> keelstate.v1.Range
-	4,  // 28: keelstate.v1.ScanRequest.namespace:type_name -> keelstate.v1.Namespace
-	16, // 29: keelstate.v1.ScanRequest.replica:type_name -> keelstate.v1.ReplicaRead
-	4,  // 30: keelstate.v1.ScanItem.namespace:type_name -> keelstate.v1.Namespace
-	5,  // 31: keelstate.v1.ScanItem.entry:type_name -> keelstate.v1.MapEntry
-	21, // 32: keelstate.v1.ScanPage.items:type_name -> keelstate.v1.ScanItem
-	24, // 33: keelstate.v1.ScanPage.token:type_name -> keelstate.v1.Token
-	9,  // 34: keelstate.v1.State.Write:input_type -> keelstate.v1.WriteRequest
-	11, // 35: keelstate.v1.State.WriteStream:input_type -> keelstate.v1.WriteBatch
-	15, // 36: keelstate.v1.State.Read:input_type -> keelstate.v1.ReadRequest
-	18, // 37: keelstate.v1.State.ReadStream:input_type -> keelstate.v1.ReadBatch
-	20, // 38: keelstate.v1.State.Scan:input_type -> keelstate.v1.ScanRequest
-	10, // 39: keelstate.v1.State.Write:output_type -> keelstate.v1.WriteResult
-	12, // 40: keelstate.v1.State.WriteStream:output_type -> keelstate.v1.WriteResults
-	17, // 41: keelstate.v1.State.Read:output_type -> keelstate.v1.ReadResult
-	19, // 42: keelstate.v1.State.ReadStream:output_type -> keelstate.v1.ReadResults
-	22, // 43: keelstate.v1.State.Scan:output_type -> keelstate.v1.ScanPage
-	39, // [39:44] is the sub-list for method output_type
-	34, // [34:39] is the sub-list for method input_type
-	34, // [34:34] is the sub-list for extension type_name
-	34, // [34:34] is the sub-list for extension extendee
-	0,  // [0:34] is the sub-list for field type_name
+	7,  // 0: keelstate.v1.JoinPage.rows:type_name -> keelstate.v1.JoinRow
+	0,  // 1: keelstate.v1.Mutation.op:type_name -> keelstate.v1.MutationOp
+	4,  // 2: keelstate.v1.Mutation.namespace:type_name -> keelstate.v1.Namespace
+	8,  // 3: keelstate.v1.Mutation.entries:type_name -> keelstate.v1.MapEntry
+	10, // 4: keelstate.v1.Mutation.sources:type_name -> keelstate.v1.NamespaceRef
+	5,  // 5: keelstate.v1.Mutation.records:type_name -> keelstate.v1.JoinRecord
+	4,  // 6: keelstate.v1.NamespaceRef.namespace:type_name -> keelstate.v1.Namespace
+	1,  // 7: keelstate.v1.Precondition.kind:type_name -> keelstate.v1.PreconditionKind
+	4,  // 8: keelstate.v1.Precondition.namespace:type_name -> keelstate.v1.Namespace
+	11, // 9: keelstate.v1.WriteRequest.preconditions:type_name -> keelstate.v1.Precondition
+	9,  // 10: keelstate.v1.WriteRequest.mutations:type_name -> keelstate.v1.Mutation
+	26, // 11: keelstate.v1.WriteResult.error:type_name -> keelstate.v1.ErrorDetail
+	27, // 12: keelstate.v1.WriteResult.token:type_name -> keelstate.v1.Token
+	12, // 13: keelstate.v1.WriteBatch.requests:type_name -> keelstate.v1.WriteRequest
+	13, // 14: keelstate.v1.WriteResults.results:type_name -> keelstate.v1.WriteResult
+	2,  // 15: keelstate.v1.Query.kind:type_name -> keelstate.v1.QueryKind
+	4,  // 16: keelstate.v1.Query.namespace:type_name -> keelstate.v1.Namespace
+	8,  // 17: keelstate.v1.Answer.entries:type_name -> keelstate.v1.MapEntry
+	26, // 18: keelstate.v1.Answer.error:type_name -> keelstate.v1.ErrorDetail
+	3,  // 19: keelstate.v1.ReadRequest.consistency:type_name -> keelstate.v1.Consistency
+	16, // 20: keelstate.v1.ReadRequest.queries:type_name -> keelstate.v1.Query
+	19, // 21: keelstate.v1.ReadRequest.replica:type_name -> keelstate.v1.ReplicaRead
+	27, // 22: keelstate.v1.ReplicaRead.at_least:type_name -> keelstate.v1.Token
+	26, // 23: keelstate.v1.ReadResult.error:type_name -> keelstate.v1.ErrorDetail
+	17, // 24: keelstate.v1.ReadResult.answers:type_name -> keelstate.v1.Answer
+	27, // 25: keelstate.v1.ReadResult.token:type_name -> keelstate.v1.Token
+	18, // 26: keelstate.v1.ReadBatch.requests:type_name -> keelstate.v1.ReadRequest
+	20, // 27: keelstate.v1.ReadResults.results:type_name -> keelstate.v1.ReadResult
+	3,  // 28: keelstate.v1.ScanRequest.consistency:type_name -> keelstate.v1.Consistency
+	28, // 29: keelstate.v1.ScanRequest.range:type_name -> keelstate.v1.Range
+	4,  // 30: keelstate.v1.ScanRequest.namespace:type_name -> keelstate.v1.Namespace
+	19, // 31: keelstate.v1.ScanRequest.replica:type_name -> keelstate.v1.ReplicaRead
+	4,  // 32: keelstate.v1.ScanItem.namespace:type_name -> keelstate.v1.Namespace
+	8,  // 33: keelstate.v1.ScanItem.entry:type_name -> keelstate.v1.MapEntry
+	24, // 34: keelstate.v1.ScanPage.items:type_name -> keelstate.v1.ScanItem
+	27, // 35: keelstate.v1.ScanPage.token:type_name -> keelstate.v1.Token
+	12, // 36: keelstate.v1.State.Write:input_type -> keelstate.v1.WriteRequest
+	14, // 37: keelstate.v1.State.WriteStream:input_type -> keelstate.v1.WriteBatch
+	18, // 38: keelstate.v1.State.Read:input_type -> keelstate.v1.ReadRequest
+	21, // 39: keelstate.v1.State.ReadStream:input_type -> keelstate.v1.ReadBatch
+	23, // 40: keelstate.v1.State.Scan:input_type -> keelstate.v1.ScanRequest
+	13, // 41: keelstate.v1.State.Write:output_type -> keelstate.v1.WriteResult
+	15, // 42: keelstate.v1.State.WriteStream:output_type -> keelstate.v1.WriteResults
+	20, // 43: keelstate.v1.State.Read:output_type -> keelstate.v1.ReadResult
+	22, // 44: keelstate.v1.State.ReadStream:output_type -> keelstate.v1.ReadResults
+	25, // 45: keelstate.v1.State.Scan:output_type -> keelstate.v1.ScanPage
+	41, // [41:46] is the sub-list for method output_type
+	36, // [36:41] is the sub-list for method input_type
+	36, // [36:36] is the sub-list for extension type_name
+	36, // [36:36] is the sub-list for extension extendee
+	0,  // [0:36] is the sub-list for field type_name
 }
 
 func init() { file_keelstate_v1_state_proto_init() }
@@ -2091,9 +2317,11 @@ func file_keelstate_v1_state_proto_init() {
 		return
 	}
 	file_keelstate_v1_common_proto_init()
-	file_keelstate_v1_state_proto_msgTypes[2].OneofWrappers = []any{}
-	file_keelstate_v1_state_proto_msgTypes[10].OneofWrappers = []any{}
-	file_keelstate_v1_state_proto_msgTypes[12].OneofWrappers = []any{
+	file_keelstate_v1_state_proto_msgTypes[1].OneofWrappers = []any{}
+	file_keelstate_v1_state_proto_msgTypes[3].OneofWrappers = []any{}
+	file_keelstate_v1_state_proto_msgTypes[5].OneofWrappers = []any{}
+	file_keelstate_v1_state_proto_msgTypes[13].OneofWrappers = []any{}
+	file_keelstate_v1_state_proto_msgTypes[15].OneofWrappers = []any{
 		(*ReplicaRead_MaxStalenessMs)(nil),
 		(*ReplicaRead_AtLeast)(nil),
 	}
@@ -2103,7 +2331,7 @@ func file_keelstate_v1_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_keelstate_v1_state_proto_rawDesc), len(file_keelstate_v1_state_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   19,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -62,6 +62,8 @@ func (l Layout) apply(tx *engine.Txn, d *Declaration, m *Mutation, st Stamp) err
 		applyEntries(tx, d, cell, m, st)
 	case OpAdd:
 		return applyAdd(tx, d, cell, m.Elements, st)
+	case OpJoin:
+		return applyJoin(tx, d, cell, m, st)
 	case OpMergeNamespaces:
 		if d.Kind == KindList {
 			return l.mergeLists(tx, d, cell, m, st)

@@ -60,6 +60,9 @@ const (
 	// OpWatermark raises the shard's watermark of the state's keyspace to Timestamp,
 	// after the other mutations of its request. It has no key.
 	OpWatermark Op = 9
+	// OpJoin joins the records in Elements within a Map state, and stores the resulting
+	// rows under the ticket in Value (docs/formats/join.md).
+	OpJoin Op = 10
 )
 
 // Namespace is a namespace of a key. The zero value is the void namespace,

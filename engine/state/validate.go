@@ -198,7 +198,7 @@ func (o Op) fits(k Kind) bool {
 		return true
 	case OpListAdd, OpListUpdate:
 		return k == KindList
-	case OpMapPut, OpMapRemove:
+	case OpMapPut, OpMapRemove, OpJoin:
 		return k == KindMap
 	case OpAdd:
 		return k == KindReducing || k == KindAggregating
@@ -216,7 +216,7 @@ func (l Layout) ValidateMutation(d *Declaration, m *Mutation) error {
 	if m.Op == OpWatermark {
 		return validateWatermark(d, m)
 	}
-	if m.Op < OpValuePut || m.Op > OpMergeNamespaces {
+	if m.Op < OpValuePut || m.Op > OpJoin {
 		return base.Invalid("op", "unknown operation")
 	}
 	if err := checkOp(d, m.Op); err != nil {
@@ -237,6 +237,8 @@ func (l Layout) ValidateMutation(d *Declaration, m *Mutation) error {
 		return validateEntries(d, m)
 	case OpMergeNamespaces:
 		return validateSources(m)
+	case OpJoin:
+		return validateJoin(d, m)
 	}
 	return nil
 }
@@ -246,9 +248,9 @@ func (l Layout) ValidateMutation(d *Declaration, m *Mutation) error {
 func checkUnused(m *Mutation) error {
 	const hint = "the operation has no such field"
 	switch {
-	case len(m.Value) > 0 && m.Op != OpValuePut:
+	case len(m.Value) > 0 && m.Op != OpValuePut && m.Op != OpJoin:
 		return base.Invalid("value", hint)
-	case len(m.Elements) > 0 && m.Op != OpListAdd && m.Op != OpListUpdate && m.Op != OpAdd:
+	case len(m.Elements) > 0 && m.Op != OpListAdd && m.Op != OpListUpdate && m.Op != OpAdd && m.Op != OpJoin:
 		return base.Invalid("elements", hint)
 	case len(m.Entries) > 0 && m.Op != OpMapPut && m.Op != OpMapRemove:
 		return base.Invalid("entries", hint)

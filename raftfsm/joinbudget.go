@@ -1,0 +1,24 @@
+package raftfsm
+
+import (
+	"github.com/keelstate/keelstate/engine/state"
+	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/joinfmt"
+)
+
+// applyMutation applies one mutation. A small join can write much, so the joins of an entry
+// share a budget. The first one always fits.
+func (m *Machine) applyMutation(mu *state.Mutation, stamp state.Stamp) error {
+	d := &m.decls[mu.State].Declaration
+	if mu.Op != state.OpJoin {
+		return m.layout.Apply(m.tx, d, mu, stamp)
+	}
+	if m.joined >= joinfmt.MaxEntryBytes {
+		return &base.Error{Cause: base.ErrTooLarge, Field: joinfmt.FieldEntry, Ordinal: -1,
+			Hint: "the joins that were committed together give too many rows; send the request again with fewer keys"}
+	}
+	before := len(m.tx.Batch().Bytes())
+	err := m.layout.Apply(m.tx, d, mu, stamp)
+	m.joined += len(m.tx.Batch().Bytes()) - before
+	return err
+}
