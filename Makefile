@@ -185,14 +185,24 @@ lint: deps ## vet, gofmt, golangci-lint, layering, dependencies
 golangci: deps ## golangci-lint on the Go files added after 2684d80
 	@GO="$(GO)" $(GO) run ./internal/ci/lintnew
 
+.PHONY: python python-deps
+check test test-long lint crash: python-deps
+python-deps: deps
+	@build/deps.sh python3-grpcio python3-protobuf python3-pip python3-flake8 python3-mypy
+
+python: python-deps ## test the Python client against real nodes
+	$(GO) test ./internal/harness/crashtest -run Python -count=1
+
 # Generated code is committed, so only a change of api/proto needs this.
 proto: ## regenerate api/keelstatepb from api/proto
 	@build/deps.sh protobuf-compiler
 	@GO="$(GO)" build/proto.sh api/keelstatepb $(PROTOC_GEN_GO) $(PROTOC_GEN_GO_GRPC)
+	@build/proto-python.sh
 
 proto-check: ## fail if api/keelstatepb is not what api/proto generates
 	@build/deps.sh protobuf-compiler
 	@GO="$(GO)" build/proto.sh --check api/keelstatepb $(PROTOC_GEN_GO) $(PROTOC_GEN_GO_GRPC)
+	@build/proto-python.sh --check
 
 fmt: ## gofmt all Go files of the repository
 	@git ls-files -co --exclude-standard '*.go' | grep -v '\.pb\.go$$' | xargs gofmt -l -w

@@ -50,7 +50,7 @@ const clustersAtOnce = "4"
 
 func stages() []stage {
 	return []stage{
-		{"checks", "go vet, gofmt, golangci-lint, layering and dependency rules", 12 * time.Minute, true, runChecks, prepareChecks},
+		{"checks", "go vet, gofmt, golangci-lint, flake8, mypy, layering and dependency rules", 12 * time.Minute, true, runChecks, prepareChecks},
 		{fastStage, "the unit tests that need no cluster or RocksDB", 6 * time.Minute, false, runFast, nil},
 		{"unit", "all packages; in a plain run those that the stage race does not run anyway", 20 * time.Minute, true, runUnit, nil},
 		{"race", "the concurrent packages under the race detector", 20 * time.Minute, true, runRace, prepareRace},
@@ -69,6 +69,7 @@ func runChecks(ctx context.Context, r *runner) tally {
 	t.add(r.check(ctx, "checks", "go vet ./...", vetCommand...))
 	t.add(r.gofmt(ctx))
 	t.add(r.check(ctx, "checks", "golangci-lint", lintCommand...))
+	t.add(r.checkPython(ctx))
 	// Never from the cache: what the rules look at are all files of the tree.
 	t.add(r.goTest(ctx, "checks", []string{"./internal/lint/..."}, "-count=1"))
 	return t

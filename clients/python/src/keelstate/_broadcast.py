@@ -1,0 +1,140 @@
+"""Broadcast state: a small map of which every node has a copy."""
+
+from collections.abc import Generator, Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any, Generic
+
+import grpc
+
+from ._codecs import Codec
+from ._connection import Attempt, Connection
+from ._errors import Error
+from ._sessions import Sessions
+from ._states import K, V
+from .v1 import nonkeyed_pb2 as pb
+
+
+@dataclass(frozen=True)
+class Update(Generic[K, V]):
+    """One write, or with `full` a copy that replaces all that came before."""
+
+    revision: int
+    full: bool
+    entries: dict[K, V | None]
+    removed: list[K]
+
+
+def _join_pages(stream: Iterator[pb.BroadcastPage]) -> pb.BroadcastPage:
+    """Receive all pages of one revision."""
+    whole = page = next(stream)
+    while page.more:
+        page = next(stream)
+        whole.entries.extend(page.entries)
+    return whole
+
+
+class Broadcast(Generic[K, V]):
+    """Writes return their revision. The value None is an entry that is present and null.
+
+    Reads come from one node's memory and are never older than what this client has seen.
+    With `linearizable` they also show every acknowledged write of other clients.
+    """
+
+    def __init__(self, connection: Connection, sessions: Sessions, name: str,
+                 keys: Codec[K], values: Codec[V]) -> None:
+        self._connection, self._sessions, self._keys, self._values = connection, sessions, keys, values
+        self._state = pb.NonKeyedState(
+            name=name, kind="broadcast", key_type=keys.type_name, value_type=values.type_name)
+
+    def put(self, key: K, value: V | None) -> int:
+        return self.put_all({key: value})
+
+    def put_all(self, entries: Mapping[K, V | None], *, replace: bool = False) -> int:
+        """Write the entries atomically. With `replace`, remove all others."""
+        return self._write(pb.NON_KEYED_OP_REPLACE if replace else pb.NON_KEYED_OP_ADD, [
+            pb.BroadcastEntry(key=self._keys.encode(key), null=value is None,
+                              value=None if value is None else self._values.encode(value))
+            for key, value in entries.items()])
+
+    def remove(self, *keys: K) -> int:
+        entries = [pb.BroadcastEntry(key=self._keys.encode(key), removed=True) for key in keys]
+        return self._write(pb.NON_KEYED_OP_ADD, entries)
+
+    def clear(self) -> int:
+        return self.put_all({}, replace=True)
+
+    def get(self, key: K, *, linearizable: bool = False) -> V | None:
+        entry = self._entry(key, linearizable)
+        return None if entry is None else self._decode(entry)
+
+    def contains(self, key: K, *, linearizable: bool = False) -> bool:
+        return self._entry(key, linearizable) is not None
+
+    def entries(self, *, linearizable: bool = False) -> dict[K, V | None]:
+        """Return the whole map at one revision."""
+        _, stream, page = self._open_watch(linearizable, copy_only=True)
+        stream.cancel()
+        return self._update(page).entries
+
+    def watch(self) -> Generator[Update[K, V], None, None]:
+        """Yield a full copy and then every write in order, across node failures.
+
+        Another full copy follows a rollback, or comes if the reader falls too far behind.
+        """
+        after: pb.Revision | None = None
+        while True:
+            try:
+                address, stream, page = self._open_watch(False, after=after)
+            except Error as e:
+                if after is None or e.reason not in ("compacted", "rolled_back"):
+                    raise
+                after = None
+                continue
+            try:
+                while True:
+                    after = page.position.revision
+                    if page.full or page.entries:
+                        yield self._update(page)
+                    if page.leaderless:
+                        self._connection.leave(address)
+                    page = _join_pages(stream)
+            except (grpc.RpcError, StopIteration):
+                continue  # every stream ends at its attempt's deadline, so a silent node is noticed
+            finally:
+                stream.cancel()
+
+    def _open_watch(self, linearizable: bool, **fields: Any) -> tuple[str, Any, pb.BroadcastPage]:
+        request = pb.WatchBroadcastRequest(state=self._state, freshness=self._fresh(linearizable), **fields)
+
+        def start(attempt: Attempt) -> tuple[str, Any, pb.BroadcastPage]:
+            stream = attempt.stream("NonKeyed/Watch", request, pb.BroadcastPage)
+            return attempt.address, stream, _join_pages(stream)
+
+        return self._connection.run(start)
+
+    def _write(self, op: pb.NonKeyedOp, entries: Iterable[pb.BroadcastEntry]) -> int:
+        request = pb.NonKeyedWriteRequest(state=self._state, op=op, entries=entries)
+        return self._saw(self._sessions.write("NonKeyed/Write", request, pb.NonKeyedPosition))
+
+    def _entry(self, key: K, linearizable: bool) -> pb.BroadcastEntry | None:
+        request = pb.GetBroadcastEntryRequest(
+            state=self._state, key=self._keys.encode(key), freshness=self._fresh(linearizable))
+        reply = self._connection.call("NonKeyed/GetEntry", request, pb.GetBroadcastEntryResponse)
+        self._saw(reply.position)
+        return reply.entry if reply.HasField("entry") else None
+
+    def _fresh(self, linearizable: bool) -> pb.Freshness:
+        return pb.Freshness(seen=self._connection.revision, linearizable=linearizable)
+
+    def _saw(self, position: pb.NonKeyedPosition) -> int:
+        self._connection.saw(position.revision.number, position.barrier)
+        return position.revision.number
+
+    def _decode(self, entry: pb.BroadcastEntry) -> V | None:
+        return None if entry.null else self._values.decode(entry.value)
+
+    def _update(self, page: pb.BroadcastPage) -> Update[K, V]:
+        return Update(
+            self._saw(page.position), page.full,
+            {self._keys.decode(e.key): self._decode(e) for e in page.entries if not e.removed},
+            [self._keys.decode(e.key) for e in page.entries if e.removed])

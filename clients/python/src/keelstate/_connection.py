@@ -1,0 +1,166 @@
+"""Channels to the nodes, and the retry loop."""
+
+import os
+import random
+import threading
+import time
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from typing import Any, TypeVar
+
+import grpc
+from google.protobuf.message import Message
+
+from ._errors import Error, detail_of, from_detail
+from ._tls import Certificates
+from .v1 import cluster_pb2, common_pb2
+
+T = TypeVar("T")
+M = TypeVar("M", bound=Message)
+
+_MAX_MESSAGE_BYTES = 16 << 20
+_ATTEMPT_SECONDS = 5.0
+_TOPOLOGY_SECONDS = 30.0
+_CHANNEL_OPTIONS = [
+    ("grpc.max_receive_message_length", _MAX_MESSAGE_BYTES),
+    ("grpc.initial_reconnect_backoff_ms", 100),
+    ("grpc.max_reconnect_backoff_ms", 1000),
+    ("grpc.keepalive_time_ms", 10_000),
+    ("grpc.enable_http_proxy", 0),
+]
+# These are not marked retryable, but every request of this client is safe to repeat.
+_TRY_ANOTHER_NODE = ("outcome_unknown", "deadline", "closed", "disk_failed", "identity_mismatch")
+
+
+@dataclass(frozen=True)
+class Attempt:
+    """One try at one node."""
+
+    address: str
+    channel: Any
+    seconds: float
+    cluster: str
+
+    def call(self, method: str, request: Message, reply: type[M]) -> M:
+        result: M = self._invoke(self.channel.unary_unary, method, request, reply)
+        return result
+
+    def stream(self, method: str, request: Message, reply: type[Message]) -> Any:
+        return self._invoke(self.channel.unary_stream, method, request, reply)
+
+    def _invoke(self, bind: Any, method: str, request: Message, reply: type[Message]) -> Any:
+        stub = bind("/keelstate.v1." + method, response_deserializer=reply.FromString)
+        metadata = [("keelstate-cluster", self.cluster)] if self.cluster else []
+        return stub(request.SerializeToString(), timeout=self.seconds, metadata=metadata)
+
+
+class Connection:
+    """Uses one node until it fails, and then the next."""
+
+    def __init__(self, endpoints: Iterable[str], certs: Certificates | None, timeout: float) -> None:
+        self.timeout = timeout
+        # The highest numbers in any answer so far.
+        self.revision = self.barrier = 0
+        self._certs = certs
+        self._endpoints = list(endpoints)
+        self._addresses = list(dict.fromkeys(self._endpoints))  # the first is in use
+        self._channels: dict[str, Any] = {}
+        self._cluster = ""
+        self._topology_due = time.monotonic()
+        self._lock = threading.Lock()
+        self._closed = threading.Event()
+        self._pid = os.getpid()
+
+    def deadline(self) -> float:
+        """Start a call and return its deadline."""
+        if os.getpid() != self._pid:  # both processes would use the same sequence numbers
+            raise Error("closed", "a Client cannot be used after a fork; create one in each process")
+        return time.monotonic() + self.timeout
+
+    def saw(self, revision: int = 0, barrier: int = 0) -> None:
+        with self._lock:
+            self.revision, self.barrier = max(self.revision, revision), max(self.barrier, barrier)
+
+    def call(self, method: str, request: Message, reply: type[M],
+             deadline: float | None = None, writes: bool = False) -> M:
+        if request.ByteSize() > _MAX_MESSAGE_BYTES:
+            raise Error("too_large", "the request has more than 16 MiB; split it")
+        return self.run(lambda attempt: attempt.call(method, request, reply), deadline, writes)
+
+    def run(self, send: Callable[[Attempt], T], deadline: float | None = None, writes: bool = False) -> T:
+        """Repeat send until a node decides it or the deadline passes."""
+        deadline = deadline or self.deadline()
+        if time.monotonic() >= self._topology_due:
+            self._learn_topology(deadline)
+        return self._retry(send, deadline, writes)
+
+    def _retry(self, send: Callable[[Attempt], T], deadline: float, writes: bool) -> T:
+        maybe_applied, pause, seconds = False, 0.01, _ATTEMPT_SECONDS
+        while True:
+            try:
+                attempt = self._attempt(min(seconds, deadline - time.monotonic()))
+                return send(attempt)
+            except grpc.RpcError as e:
+                detail = detail_of(e, attempt.address)
+            except ValueError:  # gRPC's error for a closed channel
+                if not self._closed.is_set():
+                    raise
+                closed = common_pb2.ErrorDetail(reason="closed", message="the client is closed")
+                raise from_detail(closed, maybe_applied) from None
+            if detail.reason == "precondition_failed":
+                raise from_detail(detail)  # the session records it, so it holds for all attempts
+            maybe_applied |= writes and detail.outcome != common_pb2.OUTCOME_NOT_APPLIED
+            if detail.reason in ("unavailable", "unauthenticated") and self._reload_certs(attempt):
+                continue
+            if not (detail.retryable or detail.reason in _TRY_ANOTHER_NODE):
+                raise from_detail(detail, maybe_applied)
+            self.leave(attempt.address)
+            if detail.reason == "deadline":
+                seconds *= 2  # a large message may need longer
+            wait = max(random.uniform(pause / 2, pause), detail.retry_after_ms / 1000)
+            if time.monotonic() + wait >= deadline:
+                raise from_detail(detail, maybe_applied)
+            self._closed.wait(wait)
+            pause = min(2 * pause, 0.25)
+
+    def _attempt(self, seconds: float) -> Attempt:
+        with self._lock:
+            if self._closed.is_set():
+                raise ValueError("closed")
+            address = self._addresses[0]
+            if address not in self._channels:
+                self._channels[address] = self._dial(address)
+            return Attempt(address, self._channels[address], seconds, self._cluster)
+
+    def _dial(self, address: str) -> Any:
+        if self._certs is None:
+            return grpc.insecure_channel(address, _CHANNEL_OPTIONS)
+        return grpc.secure_channel(address, self._certs.credentials(), _CHANNEL_OPTIONS)
+
+    def _reload_certs(self, attempt: Attempt) -> bool:
+        """Say whether there are newer certificates than the attempt had."""
+        with self._lock:
+            if self._certs is not None and self._certs.reload():
+                self._channels.clear()  # each closes when its last call is done
+            return self._channels.get(attempt.address) is not attempt.channel
+
+    def leave(self, address: str) -> None:
+        """Try the other nodes before this one."""
+        with self._lock:
+            self._addresses.sort(key=lambda a: a == address)
+
+    def _learn_topology(self, deadline: float) -> None:
+        request = cluster_pb2.GetTopologyRequest()
+        topology = self._retry(
+            lambda a: a.call("Cluster/GetTopology", request, cluster_pb2.Topology), deadline, False)
+        members = [n.grpc_address for n in topology.nodes if n.grpc_address and n.state != "removed"]
+        with self._lock:
+            self._cluster = self._cluster or topology.cluster_id
+            self._addresses = list(dict.fromkeys(self._addresses[:1] + self._endpoints + members))
+            self._topology_due = time.monotonic() + _TOPOLOGY_SECONDS
+
+    def close(self) -> None:
+        with self._lock:
+            self._closed.set()
+            while self._channels:
+                self._channels.popitem()[1].close()

@@ -1,0 +1,62 @@
+"""The client's exceptions, and how gRPC errors become them."""
+
+from typing import Any
+
+from google.protobuf import any_pb2, empty_pb2, unknown_fields
+
+from .v1 import common_pb2
+
+_STATUS_DETAILS = 3  # the field number of google.rpc.Status.details
+
+
+class Error(Exception):
+    """A call failed. It had no effect, unless this is an OutcomeUnknown.
+
+    `reason` is one of the stable names in docs/errors.md.
+    """
+
+    def __init__(self, reason: str, message: str, field: str = "") -> None:
+        super().__init__(reason, message, field)
+        self.reason, self.message, self.field = reason, message, field
+
+    def __str__(self) -> str:
+        return ": ".join(filter(None, (self.reason, self.field, self.message)))
+
+
+class InvalidArgument(Error, ValueError):
+    """A key, value or setting cannot be used."""
+
+
+class PreconditionFailed(Error):
+    """A condition of a write did not hold."""
+
+
+class OutcomeUnknown(Error):
+    """A write may have been applied, or may still be. Calling again may apply it twice."""
+
+
+def invalid(message: str, field: str = "") -> InvalidArgument:
+    return InvalidArgument("invalid_argument", message, field)
+
+
+def from_detail(detail: common_pb2.ErrorDetail, unknown: bool = False) -> Error:
+    kinds = {"invalid_argument": InvalidArgument, "precondition_failed": PreconditionFailed}
+    kind = OutcomeUnknown if unknown else kinds.get(detail.reason, Error)
+    return kind(detail.reason, "; ".join(filter(None, (detail.message, detail.hint))), detail.field)
+
+
+def detail_of(error: Any, address: str) -> common_pb2.ErrorDetail:
+    """Return the node's detail of a grpc.RpcError, or make one for a transport error."""
+    status = dict(error.trailing_metadata() or ()).get("grpc-status-details-bin", b"")
+    for field in unknown_fields.UnknownFieldSet(empty_pb2.Empty.FromString(status)):
+        detail = common_pb2.ErrorDetail()
+        if field.field_number == _STATUS_DETAILS and any_pb2.Any.FromString(field.data).Unpack(detail):
+            return detail
+    code, message = error.code().name.lower(), f"{address}: {error.details()}"
+    if code in ("permission_denied", "unauthenticated", "unimplemented"):
+        reason = "unsupported" if code == "unimplemented" else code
+        return common_pb2.ErrorDetail(reason=reason, message=message, outcome=common_pb2.OUTCOME_NOT_APPLIED)
+    return common_pb2.ErrorDetail(
+        reason="deadline" if code == "deadline_exceeded" else "unavailable",
+        message=message, outcome=common_pb2.OUTCOME_UNKNOWN, retryable=True,
+        hint="check the endpoints; with TLS, check that ca.crt is the cluster's and the host is certified")

@@ -1,0 +1,327 @@
+from keelstate.v1 import common_pb2 as _common_pb2
+from google.protobuf.internal import containers as _containers
+from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
+from google.protobuf import descriptor as _descriptor
+from google.protobuf import message as _message
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+
+CONSISTENCY_LINEARIZABLE: Consistency
+DESCRIPTOR: _descriptor.FileDescriptor
+MUTATION_OP_ADD: MutationOp
+MUTATION_OP_CLEAR: MutationOp
+MUTATION_OP_LIST_ADD: MutationOp
+MUTATION_OP_LIST_UPDATE: MutationOp
+MUTATION_OP_MAP_PUT: MutationOp
+MUTATION_OP_MAP_REMOVE: MutationOp
+MUTATION_OP_MERGE_NAMESPACES: MutationOp
+MUTATION_OP_UNSPECIFIED: MutationOp
+MUTATION_OP_VALUE_PUT: MutationOp
+MUTATION_OP_WATERMARK: MutationOp
+PRECONDITION_KIND_ABSENT: PreconditionKind
+PRECONDITION_KIND_EQUAL: PreconditionKind
+PRECONDITION_KIND_NULL: PreconditionKind
+PRECONDITION_KIND_PRESENT: PreconditionKind
+PRECONDITION_KIND_UNSPECIFIED: PreconditionKind
+PRECONDITION_KIND_VERSION: PreconditionKind
+QUERY_KIND_ACCUMULATOR: QueryKind
+QUERY_KIND_CONTAINS: QueryKind
+QUERY_KIND_GET: QueryKind
+QUERY_KIND_IS_EMPTY: QueryKind
+QUERY_KIND_PAGE: QueryKind
+QUERY_KIND_UNSPECIFIED: QueryKind
+
+class Answer(_message.Message):
+    __slots__ = ["elements", "entries", "error", "event_time_ms", "found", "next", "null", "value", "version"]
+    ELEMENTS_FIELD_NUMBER: _ClassVar[int]
+    ENTRIES_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    EVENT_TIME_MS_FIELD_NUMBER: _ClassVar[int]
+    FOUND_FIELD_NUMBER: _ClassVar[int]
+    NEXT_FIELD_NUMBER: _ClassVar[int]
+    NULL_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    elements: _containers.RepeatedScalarFieldContainer[bytes]
+    entries: _containers.RepeatedCompositeFieldContainer[MapEntry]
+    error: _common_pb2.ErrorDetail
+    event_time_ms: int
+    found: bool
+    next: bytes
+    null: bool
+    value: bytes
+    version: int
+    def __init__(self, found: bool = ..., null: bool = ..., value: _Optional[bytes] = ..., version: _Optional[int] = ..., elements: _Optional[_Iterable[bytes]] = ..., entries: _Optional[_Iterable[_Union[MapEntry, _Mapping]]] = ..., next: _Optional[bytes] = ..., error: _Optional[_Union[_common_pb2.ErrorDetail, _Mapping]] = ..., event_time_ms: _Optional[int] = ...) -> None: ...
+
+class MapEntry(_message.Message):
+    __slots__ = ["null", "user_key", "value", "version"]
+    NULL_FIELD_NUMBER: _ClassVar[int]
+    USER_KEY_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    null: bool
+    user_key: bytes
+    value: bytes
+    version: int
+    def __init__(self, user_key: _Optional[bytes] = ..., null: bool = ..., value: _Optional[bytes] = ..., version: _Optional[int] = ...) -> None: ...
+
+class Mutation(_message.Message):
+    __slots__ = ["elements", "entries", "event_time_ms", "key", "namespace", "null_elements", "op", "ordinal", "sources", "state", "value"]
+    ELEMENTS_FIELD_NUMBER: _ClassVar[int]
+    ENTRIES_FIELD_NUMBER: _ClassVar[int]
+    EVENT_TIME_MS_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NULL_ELEMENTS_FIELD_NUMBER: _ClassVar[int]
+    OP_FIELD_NUMBER: _ClassVar[int]
+    ORDINAL_FIELD_NUMBER: _ClassVar[int]
+    SOURCES_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    elements: _containers.RepeatedScalarFieldContainer[bytes]
+    entries: _containers.RepeatedCompositeFieldContainer[MapEntry]
+    event_time_ms: int
+    key: bytes
+    namespace: Namespace
+    null_elements: _containers.RepeatedScalarFieldContainer[int]
+    op: MutationOp
+    ordinal: int
+    sources: _containers.RepeatedCompositeFieldContainer[NamespaceRef]
+    state: int
+    value: bytes
+    def __init__(self, ordinal: _Optional[int] = ..., state: _Optional[int] = ..., op: _Optional[_Union[MutationOp, str]] = ..., key: _Optional[bytes] = ..., namespace: _Optional[_Union[Namespace, _Mapping]] = ..., value: _Optional[bytes] = ..., elements: _Optional[_Iterable[bytes]] = ..., entries: _Optional[_Iterable[_Union[MapEntry, _Mapping]]] = ..., sources: _Optional[_Iterable[_Union[NamespaceRef, _Mapping]]] = ..., null_elements: _Optional[_Iterable[int]] = ..., event_time_ms: _Optional[int] = ...) -> None: ...
+
+class Namespace(_message.Message):
+    __slots__ = ["value"]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    value: bytes
+    def __init__(self, value: _Optional[bytes] = ...) -> None: ...
+
+class NamespaceRef(_message.Message):
+    __slots__ = ["namespace"]
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    namespace: Namespace
+    def __init__(self, namespace: _Optional[_Union[Namespace, _Mapping]] = ...) -> None: ...
+
+class Precondition(_message.Message):
+    __slots__ = ["has_user_key", "key", "kind", "namespace", "state", "user_key", "value", "version"]
+    HAS_USER_KEY_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    USER_KEY_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    has_user_key: bool
+    key: bytes
+    kind: PreconditionKind
+    namespace: Namespace
+    state: int
+    user_key: bytes
+    value: bytes
+    version: int
+    def __init__(self, state: _Optional[int] = ..., kind: _Optional[_Union[PreconditionKind, str]] = ..., key: _Optional[bytes] = ..., namespace: _Optional[_Union[Namespace, _Mapping]] = ..., has_user_key: bool = ..., user_key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., version: _Optional[int] = ...) -> None: ...
+
+class Query(_message.Message):
+    __slots__ = ["cursor", "key", "keys_only", "kind", "limit", "namespace", "page_bytes", "state", "user_key"]
+    CURSOR_FIELD_NUMBER: _ClassVar[int]
+    KEYS_ONLY_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_FIELD_NUMBER: _ClassVar[int]
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    PAGE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    USER_KEY_FIELD_NUMBER: _ClassVar[int]
+    cursor: bytes
+    key: bytes
+    keys_only: bool
+    kind: QueryKind
+    limit: int
+    namespace: Namespace
+    page_bytes: int
+    state: int
+    user_key: bytes
+    def __init__(self, state: _Optional[int] = ..., kind: _Optional[_Union[QueryKind, str]] = ..., key: _Optional[bytes] = ..., namespace: _Optional[_Union[Namespace, _Mapping]] = ..., user_key: _Optional[bytes] = ..., cursor: _Optional[bytes] = ..., limit: _Optional[int] = ..., page_bytes: _Optional[int] = ..., keys_only: bool = ...) -> None: ...
+
+class ReadBatch(_message.Message):
+    __slots__ = ["requests"]
+    REQUESTS_FIELD_NUMBER: _ClassVar[int]
+    requests: _containers.RepeatedCompositeFieldContainer[ReadRequest]
+    def __init__(self, requests: _Optional[_Iterable[_Union[ReadRequest, _Mapping]]] = ...) -> None: ...
+
+class ReadRequest(_message.Message):
+    __slots__ = ["consistency", "epoch", "incarnation", "metadata_revision", "queries", "replica", "route", "shard", "tag"]
+    CONSISTENCY_FIELD_NUMBER: _ClassVar[int]
+    EPOCH_FIELD_NUMBER: _ClassVar[int]
+    INCARNATION_FIELD_NUMBER: _ClassVar[int]
+    METADATA_REVISION_FIELD_NUMBER: _ClassVar[int]
+    QUERIES_FIELD_NUMBER: _ClassVar[int]
+    REPLICA_FIELD_NUMBER: _ClassVar[int]
+    ROUTE_FIELD_NUMBER: _ClassVar[int]
+    SHARD_FIELD_NUMBER: _ClassVar[int]
+    TAG_FIELD_NUMBER: _ClassVar[int]
+    consistency: Consistency
+    epoch: int
+    incarnation: int
+    metadata_revision: int
+    queries: _containers.RepeatedCompositeFieldContainer[Query]
+    replica: ReplicaRead
+    route: bool
+    shard: int
+    tag: int
+    def __init__(self, tag: _Optional[int] = ..., shard: _Optional[int] = ..., epoch: _Optional[int] = ..., incarnation: _Optional[int] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., metadata_revision: _Optional[int] = ..., queries: _Optional[_Iterable[_Union[Query, _Mapping]]] = ..., replica: _Optional[_Union[ReplicaRead, _Mapping]] = ..., route: bool = ...) -> None: ...
+
+class ReadResult(_message.Message):
+    __slots__ = ["answers", "error", "tag", "token"]
+    ANSWERS_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    TAG_FIELD_NUMBER: _ClassVar[int]
+    TOKEN_FIELD_NUMBER: _ClassVar[int]
+    answers: _containers.RepeatedCompositeFieldContainer[Answer]
+    error: _common_pb2.ErrorDetail
+    tag: int
+    token: _common_pb2.Token
+    def __init__(self, tag: _Optional[int] = ..., error: _Optional[_Union[_common_pb2.ErrorDetail, _Mapping]] = ..., answers: _Optional[_Iterable[_Union[Answer, _Mapping]]] = ..., token: _Optional[_Union[_common_pb2.Token, _Mapping]] = ...) -> None: ...
+
+class ReadResults(_message.Message):
+    __slots__ = ["results"]
+    RESULTS_FIELD_NUMBER: _ClassVar[int]
+    results: _containers.RepeatedCompositeFieldContainer[ReadResult]
+    def __init__(self, results: _Optional[_Iterable[_Union[ReadResult, _Mapping]]] = ...) -> None: ...
+
+class ReplicaRead(_message.Message):
+    __slots__ = ["at_least", "max_staleness_ms"]
+    AT_LEAST_FIELD_NUMBER: _ClassVar[int]
+    MAX_STALENESS_MS_FIELD_NUMBER: _ClassVar[int]
+    at_least: _common_pb2.Token
+    max_staleness_ms: int
+    def __init__(self, max_staleness_ms: _Optional[int] = ..., at_least: _Optional[_Union[_common_pb2.Token, _Mapping]] = ...) -> None: ...
+
+class ScanItem(_message.Message):
+    __slots__ = ["entry", "group", "key", "namespace"]
+    ENTRY_FIELD_NUMBER: _ClassVar[int]
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    entry: MapEntry
+    group: int
+    key: bytes
+    namespace: Namespace
+    def __init__(self, group: _Optional[int] = ..., key: _Optional[bytes] = ..., namespace: _Optional[_Union[Namespace, _Mapping]] = ..., entry: _Optional[_Union[MapEntry, _Mapping]] = ...) -> None: ...
+
+class ScanPage(_message.Message):
+    __slots__ = ["cursor", "items", "token"]
+    CURSOR_FIELD_NUMBER: _ClassVar[int]
+    ITEMS_FIELD_NUMBER: _ClassVar[int]
+    TOKEN_FIELD_NUMBER: _ClassVar[int]
+    cursor: bytes
+    items: _containers.RepeatedCompositeFieldContainer[ScanItem]
+    token: _common_pb2.Token
+    def __init__(self, items: _Optional[_Iterable[_Union[ScanItem, _Mapping]]] = ..., cursor: _Optional[bytes] = ..., token: _Optional[_Union[_common_pb2.Token, _Mapping]] = ...) -> None: ...
+
+class ScanRequest(_message.Message):
+    __slots__ = ["consistency", "cursor", "epoch", "filter_key", "filter_namespace", "incarnation", "key", "keys_only", "limit", "metadata_revision", "namespace", "page_bytes", "page_items", "range", "replica", "shard", "state"]
+    CONSISTENCY_FIELD_NUMBER: _ClassVar[int]
+    CURSOR_FIELD_NUMBER: _ClassVar[int]
+    EPOCH_FIELD_NUMBER: _ClassVar[int]
+    FILTER_KEY_FIELD_NUMBER: _ClassVar[int]
+    FILTER_NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    INCARNATION_FIELD_NUMBER: _ClassVar[int]
+    KEYS_ONLY_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_FIELD_NUMBER: _ClassVar[int]
+    METADATA_REVISION_FIELD_NUMBER: _ClassVar[int]
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    PAGE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    PAGE_ITEMS_FIELD_NUMBER: _ClassVar[int]
+    RANGE_FIELD_NUMBER: _ClassVar[int]
+    REPLICA_FIELD_NUMBER: _ClassVar[int]
+    SHARD_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    consistency: Consistency
+    cursor: bytes
+    epoch: int
+    filter_key: bool
+    filter_namespace: bool
+    incarnation: int
+    key: bytes
+    keys_only: bool
+    limit: int
+    metadata_revision: int
+    namespace: Namespace
+    page_bytes: int
+    page_items: int
+    range: _common_pb2.Range
+    replica: ReplicaRead
+    shard: int
+    state: int
+    def __init__(self, shard: _Optional[int] = ..., epoch: _Optional[int] = ..., incarnation: _Optional[int] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., state: _Optional[int] = ..., range: _Optional[_Union[_common_pb2.Range, _Mapping]] = ..., filter_namespace: bool = ..., namespace: _Optional[_Union[Namespace, _Mapping]] = ..., keys_only: bool = ..., page_items: _Optional[int] = ..., page_bytes: _Optional[int] = ..., limit: _Optional[int] = ..., cursor: _Optional[bytes] = ..., filter_key: bool = ..., key: _Optional[bytes] = ..., metadata_revision: _Optional[int] = ..., replica: _Optional[_Union[ReplicaRead, _Mapping]] = ...) -> None: ...
+
+class WriteBatch(_message.Message):
+    __slots__ = ["requests"]
+    REQUESTS_FIELD_NUMBER: _ClassVar[int]
+    requests: _containers.RepeatedCompositeFieldContainer[WriteRequest]
+    def __init__(self, requests: _Optional[_Iterable[_Union[WriteRequest, _Mapping]]] = ...) -> None: ...
+
+class WriteRequest(_message.Message):
+    __slots__ = ["atomic", "barrier_seen", "epoch", "floor", "incarnation", "metadata_revision", "mutations", "preconditions", "previous", "route", "sequence", "session", "shard", "tag"]
+    ATOMIC_FIELD_NUMBER: _ClassVar[int]
+    BARRIER_SEEN_FIELD_NUMBER: _ClassVar[int]
+    EPOCH_FIELD_NUMBER: _ClassVar[int]
+    FLOOR_FIELD_NUMBER: _ClassVar[int]
+    INCARNATION_FIELD_NUMBER: _ClassVar[int]
+    METADATA_REVISION_FIELD_NUMBER: _ClassVar[int]
+    MUTATIONS_FIELD_NUMBER: _ClassVar[int]
+    PRECONDITIONS_FIELD_NUMBER: _ClassVar[int]
+    PREVIOUS_FIELD_NUMBER: _ClassVar[int]
+    ROUTE_FIELD_NUMBER: _ClassVar[int]
+    SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    SESSION_FIELD_NUMBER: _ClassVar[int]
+    SHARD_FIELD_NUMBER: _ClassVar[int]
+    TAG_FIELD_NUMBER: _ClassVar[int]
+    atomic: bool
+    barrier_seen: int
+    epoch: int
+    floor: int
+    incarnation: int
+    metadata_revision: int
+    mutations: _containers.RepeatedCompositeFieldContainer[Mutation]
+    preconditions: _containers.RepeatedCompositeFieldContainer[Precondition]
+    previous: int
+    route: bool
+    sequence: int
+    session: int
+    shard: int
+    tag: int
+    def __init__(self, tag: _Optional[int] = ..., shard: _Optional[int] = ..., epoch: _Optional[int] = ..., incarnation: _Optional[int] = ..., session: _Optional[int] = ..., sequence: _Optional[int] = ..., previous: _Optional[int] = ..., floor: _Optional[int] = ..., barrier_seen: _Optional[int] = ..., atomic: bool = ..., metadata_revision: _Optional[int] = ..., preconditions: _Optional[_Iterable[_Union[Precondition, _Mapping]]] = ..., mutations: _Optional[_Iterable[_Union[Mutation, _Mapping]]] = ..., route: bool = ...) -> None: ...
+
+class WriteResult(_message.Message):
+    __slots__ = ["error", "replayed", "tag", "token"]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    REPLAYED_FIELD_NUMBER: _ClassVar[int]
+    TAG_FIELD_NUMBER: _ClassVar[int]
+    TOKEN_FIELD_NUMBER: _ClassVar[int]
+    error: _common_pb2.ErrorDetail
+    replayed: bool
+    tag: int
+    token: _common_pb2.Token
+    def __init__(self, tag: _Optional[int] = ..., error: _Optional[_Union[_common_pb2.ErrorDetail, _Mapping]] = ..., token: _Optional[_Union[_common_pb2.Token, _Mapping]] = ..., replayed: bool = ...) -> None: ...
+
+class WriteResults(_message.Message):
+    __slots__ = ["results"]
+    RESULTS_FIELD_NUMBER: _ClassVar[int]
+    results: _containers.RepeatedCompositeFieldContainer[WriteResult]
+    def __init__(self, results: _Optional[_Iterable[_Union[WriteResult, _Mapping]]] = ...) -> None: ...
+
+class MutationOp(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = []
+
+class PreconditionKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = []
+
+class QueryKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = []
+
+class Consistency(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = []

@@ -1,0 +1,14 @@
+package main
+
+import "context"
+
+// debianPython sees the modules that build/deps.sh installs. The one on PATH may not.
+const debianPython = "/usr/bin/python3"
+
+// checkPython lints every Python file and type-checks the client.
+func (r *runner) checkPython(ctx context.Context) tally {
+	t := r.check(ctx, "checks", "flake8", debianPython, "-m", "flake8")
+	t.add(r.check(ctx, "checks", "mypy", debianPython, "-m", "mypy", "--strict",
+		"--config-file", "clients/python/pyproject.toml", "clients/python/src"))
+	return t
+}
