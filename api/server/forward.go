@@ -37,8 +37,8 @@ func (r *router) forward(ctx context.Context, to base.NodeID, method uint8, requ
 // lostOnTheWay gives a transport error its outcome. A connection may be closed for a
 // reason that reads "not applied" although the request has already crossed it.
 func lostOnTheWay(to base.NodeID, err error) error {
-	for _, refusal := range []error{base.ErrNotReady, base.ErrNotFounded, base.ErrUnsupported, base.ErrOverloaded, base.ErrTooLarge} {
-		if errors.Is(err, refusal) && !errors.Is(err, base.ErrUnavailable) {
+	for _, kept := range []error{base.ErrNotReady, base.ErrNotFounded, base.ErrUnsupported, base.ErrOverloaded, base.ErrTooLarge, base.ErrInternal} {
+		if errors.Is(err, kept) && !errors.Is(err, base.ErrUnavailable) {
 			return err
 		}
 	}
