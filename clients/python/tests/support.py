@@ -8,6 +8,7 @@ from contextlib import contextmanager
 import keelstate
 
 ENDPOINTS = os.environ["KEELSTATE_ENDPOINTS"].split(",")
+CERTS_DIR = os.environ.get("KEELSTATE_CERTS_DIR")
 
 
 def keelctl(*args):
@@ -21,8 +22,8 @@ class ClusterTest(unittest.TestCase):
         self.client = self.connect()
         self.space = self.client.keyspace(self.name, keelstate.STRING)
 
-    def connect(self, endpoints=ENDPOINTS, timeout=90, **options):
-        return self.enterContext(keelstate.Client(endpoints, timeout=timeout, **options))
+    def connect(self, endpoints=ENDPOINTS, timeout=90, certs_dir=CERTS_DIR):
+        return self.enterContext(keelstate.Client(endpoints, timeout=timeout, certs_dir=certs_dir))
 
     @contextmanager
     def fails(self, reason, text="", kind=keelstate.Error):

@@ -153,3 +153,22 @@ func (p python) failOver(t *testing.T, c *nodes, client *keel.Client) {
 	})
 	awaitProgress()
 }
+
+func TestKillUnderThePythonClientWithTLS(t *testing.T) {
+	p, c, ca := installPython(t), placeNodes(t, "node", "mem"), t.TempDir()
+	issue := func(args ...string) {
+		_, err := c.ctl(append([]string{"certs", "--certs-dir", ca}, args...)...)
+		noError(t, err)
+	}
+	issue("init")
+	issue("client", "root", "--admin")
+	for i, n := range c.n {
+		issue("node", n.ID)
+		n.Flags = append(n.Flags, "--certs-dir", filepath.Join(ca, n.ID))
+		c.start(i)
+	}
+	t.Setenv("KEELSTATE_CERTS_DIR", filepath.Join(ca, "root"))
+	c.found(3)
+	p.start(t, c, "test_tls")()
+	p.failOver(t, c, c.client(keel.WithCertsDir(filepath.Join(ca, "root"))))
+}
