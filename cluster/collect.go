@@ -85,6 +85,8 @@ func b2f(b bool) float64 {
 func (c *collector) Describe(ch chan<- *prometheus.Desc) {
 	describeAccelerations(ch)
 	describeHealth(ch)
+	ch <- memoryDesc
+	ch <- memoryLimitDesc
 	for _, g := range groupGauges {
 		ch <- g.desc
 	}
@@ -108,6 +110,7 @@ func (c *collector) Describe(ch chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector.
 func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	c.node.collectHealth(ch)
+	collectMemory(ch, c.node.opts.Memory)
 	st, err := c.node.NodeStatus(context.Background())
 	if err != nil {
 		return

@@ -180,6 +180,9 @@ func (n *Node) Start() error {
 	n.spawn(n.reconcileLoop)
 	n.spawn(n.checkLoop)
 	n.spawn(n.disk.run)
+	if n.opts.Memory != nil {
+		n.spawn(n.watchMemory)
+	}
 	n.spawn(func() { n.remover.run(n.ctx) })
 	n.spawn(n.scrubLoop)
 	n.spawn(n.rescaleLoop)
@@ -203,10 +206,19 @@ func (n *Node) RaftAddr() string {
 func (n *Node) groupOptions(id base.GroupID) *raftgroup.Options {
 	return &raftgroup.Options{
 		Log: n.log, Poller: n.poller, Logger: n.logger, Silent: &n.disk.hung, ReadRounds: n.metrics.group(id).readRounds,
-		ElectionTimeout: n.opts.ElectionTimeout, CommitTimeout: n.opts.CommitTimeout,
+		ElectionTimeout: n.opts.ElectionTimeout, CommitTimeout: n.commitTimeout(id),
 		CheckInterval: n.opts.CheckInterval, SnapshotCheckInterval: n.opts.SnapshotCheckInterval,
 		ManualMs: n.manualMs(),
 	}
+}
+
+// commitTimeout is longer among many shards, where its timers are most of an idle node's work.
+func (n *Node) commitTimeout(id base.GroupID) time.Duration {
+	const manyShards, factor = 32, 6
+	if v, err := n.metaView(); id != base.SystemGroup && err == nil && len(v.Shards()) >= manyShards {
+		return factor * n.opts.CommitTimeout
+	}
+	return n.opts.CommitTimeout
 }
 
 // fatal ends the node: its disk failed a write or an fsync, or the log cannot

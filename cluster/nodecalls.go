@@ -7,6 +7,7 @@ import (
 	"github.com/keelstate/keelstate/cluster/internal/system"
 	"github.com/keelstate/keelstate/cluster/transport"
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/memory"
 )
 
 // The node-level calls between nodes. The numbers are part of the protocol
@@ -35,6 +36,7 @@ const (
 	methodExplain       = uint8(24)
 	methodActivity      = uint8(25)
 	methodUsage         = uint8(26)
+	methodMemory        = uint8(29)
 )
 
 // answerPoll answers the term polls of other nodes from memory.
@@ -81,6 +83,7 @@ func (n *Node) openTransport() error {
 		Identity: transport.Identity{Cluster: id.Cluster, Node: id.Node, Disk: id.Disk, Engine: id.Engine},
 		Resolver: n.resolve, CheckPeer: n.checkPeer, Logger: n.logger, Registerer: n.opts.Registerer,
 		PingInterval: pingInterval(n.opts.ElectionTimeout), OtherAddrs: n.otherAddrs, Introducer: n.witness,
+		GroupQueueBytes: int(n.opts.Memory.Limit(memory.Appends)),
 	})
 	if err != nil {
 		return err
@@ -93,6 +96,7 @@ func (n *Node) openTransport() error {
 	t.Handle(methodIntroduce, n.witness.serve)
 	t.Handle(methodLockVersion, n.serveLockVersion)
 	t.Handle(methodRescale, n.serveRescale)
+	t.Handle(methodMemory, n.serveMemory)
 	t.Handle(methodExplain, n.serveExplain)
 	t.Handle(methodActivity, n.serveActivity)
 	t.Handle(methodUsage, n.serveUsage)

@@ -12,6 +12,7 @@ import (
 	"github.com/keelstate/keelstate/cluster/raftlog"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/failpoint"
+	"github.com/keelstate/keelstate/internal/memory"
 )
 
 // bootGroup is the reserved part of the Raft log that counts the node's starts.
@@ -117,6 +118,9 @@ func (n *Node) forgetLog() error {
 func (n *Node) tryLog(dir string, opts raftlog.Options) (*raftlog.Log, uint64, error) {
 	if n.seal.Log == n.mu.identity.RaftLog {
 		opts.Seal = n.seal
+	}
+	if opts.CacheBytes == 0 {
+		opts.CacheBytes = int(n.opts.Memory.Limit(memory.LogCache))
 	}
 	log, err := raftlog.Open(dir, opts)
 	if err != nil {

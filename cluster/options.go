@@ -12,6 +12,7 @@ import (
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/failpoint"
+	"github.com/keelstate/keelstate/internal/memory"
 	"github.com/keelstate/keelstate/internal/vfs"
 	"github.com/keelstate/keelstate/objectstore"
 	"github.com/keelstate/keelstate/snapshot"
@@ -120,6 +121,8 @@ type Options struct {
 	// AppliedLagBound is the lag, in entries, up to which a replica counts as
 	// ready. Default 10,000.
 	AppliedLagBound uint64
+	// Memory sets the size of caches and queues. Default: fixed sizes, and no report.
+	Memory *memory.Budget
 	// Rescale says which rescale operations start by themselves. What the leader of the
 	// system group has counts.
 	Rescale RescalePolicy

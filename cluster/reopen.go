@@ -34,6 +34,9 @@ func (r *replica) findStale() {
 		return
 	}
 	defer release()
+	if s, ok := store.(interface{ Healthy() bool }); ok && s.Healthy() { // far cheaper than Stats
+		return
+	}
 	if s := store.Stats(); s.Reopen {
 		r.markStale(s.Failed)
 	}

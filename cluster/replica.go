@@ -20,6 +20,7 @@ import (
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/failpoint"
+	"github.com/keelstate/keelstate/internal/memory"
 	"github.com/keelstate/keelstate/keygroup"
 	"github.com/keelstate/keelstate/raftfsm"
 	"github.com/keelstate/keelstate/snapshot"
@@ -250,7 +251,7 @@ func (r *replica) openMachine(name string) error {
 // adoptStore opens the state machine on a store, which it closes if that fails.
 func (r *replica) adoptStore(store engine.Store) (err error) {
 	r.machine, err = raftfsm.Open(store, raftfsm.Options{OnFatal: r.machineFailed, OnBarrier: r.backup.BarrierPassed, OnRollback: r.backup.RollBack,
-		OnSplit: r.keepForChild, OnAbsorb: r.absorb})
+		OnSplit: r.keepForChild, OnAbsorb: r.absorb, MaxTailBytes: int(r.node.opts.Memory.Limit(memory.MergeTails) / 2)})
 	if err != nil {
 		return errors.Join(err, store.Close())
 	}

@@ -148,3 +148,16 @@ func TestRestoredClustersReuseNoVersion(t *testing.T) {
 		write(source.sharing(testcluster.Options{Nodes: 1}).restored(uri))
 	}
 }
+
+func TestJoinsWaitForTheUpgrade(t *testing.T) {
+	k := newUpgradeKit(t, 0, 0, 2)
+	d, _, _, err := k.Node(0).Declare(k.ctx(), state.Declaration{Keyspace: "gated", Name: "j", Kind: state.KindMap,
+		KeyType: keygroup.String, UserKeyType: keygroup.Bytes, ValueType: keygroup.Bytes})
+	if err != nil {
+		t.Fatal(err)
+	}
+	k.refuses("keelctl cluster upgrade finalize", func() error {
+		res := k.write(state.Mutation{State: d.ID, Op: state.OpJoin, Key: []byte("k"), Value: make([]byte, 16)})
+		return res.Failure()
+	})
+}

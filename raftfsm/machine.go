@@ -18,6 +18,8 @@ type Options struct {
 	// entry that reaches one of them. Default 4 MiB and 20,000 operations.
 	MaxBatchBytes int
 	MaxBatchOps   int
+	// MaxTailBytes bounds the writes that a Tail holds. Default 128 MiB.
+	MaxTailBytes int
 	// HashMarks is how many of the newest hash marks keep their view. Default 4.
 	HashMarks int
 	// OnBarrier is called on the apply goroutine when a barrier was passed, while
@@ -49,6 +51,9 @@ func (o *Options) EnsureDefaults() {
 	}
 	if o.MaxBatchOps <= 0 {
 		o.MaxBatchOps = 20_000
+	}
+	if o.MaxTailBytes <= 0 {
+		o.MaxTailBytes = 128 << 20
 	}
 	if o.HashMarks <= 0 {
 		o.HashMarks = 4

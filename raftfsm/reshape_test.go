@@ -239,3 +239,20 @@ func TestMergeTakesStatesDeclaredAndDroppedMeanwhile(t *testing.T) {
 		}
 	})
 }
+
+func TestAFullTailFailsTheMergeAndNotTheWrite(t *testing.T) {
+	left := newReplica(t, raftfsm.Options{MaxTailBytes: 100})
+	right := left.splitOff(4)
+	tail := left.m.Follow()
+	defer tail.Close()
+	merged, _ := left.privateCopy()
+	other, _ := right.privateCopy()
+	union, err := raftfsm.Unite(t.Context(), raftfsm.Half{Copy: merged, Tail: tail}, raftfsm.Half{Copy: other})
+	left.must(err)
+	res := left.inEpoch(request(put(keyOfGroup(0), fmt.Sprintf("%200d", 1))))
+	left.must(res.Failure())
+	if _, err := union.CatchUp(); !errors.Is(err, base.ErrNotReady) || left.m.TailBytes() != 0 {
+		t.Errorf("catching up: %v, with %d bytes held", err, left.m.TailBytes())
+	}
+	left.must(errors.Join(merged.Close(), other.Close()))
+}

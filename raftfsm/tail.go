@@ -8,9 +8,6 @@ import (
 	"github.com/keelstate/keelstate/internal/base"
 )
 
-// maxTailBytes bounds the writes that a Tail holds.
-const maxTailBytes = 256 << 20
-
 // Tail collects what a machine writes to its states, so that a copy of the store can be
 // kept current. Start it before the copy is made.
 type Tail struct {
@@ -33,6 +30,20 @@ func (m *Machine) Follow() *Tail {
 	t := &Tail{machine: m}
 	m.tail.Swap(t).fail("another copy is being made")
 	return t
+}
+
+// TailBytes is what the machine's Tail holds.
+func (m *Machine) TailBytes() int64 {
+	t := m.tail.Load()
+	if t == nil {
+		return 0
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.broken != nil {
+		return 0
+	}
+	return int64(t.bytes)
 }
 
 // Close stops collecting.
@@ -78,8 +89,8 @@ func (t *Tail) add(index uint64, decls declarations, b *engine.Batch) {
 	switch t.bytes += len(next.data.Bytes()); {
 	case err != nil:
 		t.failLocked(err.Error())
-	case t.bytes > maxTailBytes:
-		t.failLocked(fmt.Sprintf("more than %d MiB were written meanwhile; merge at a quieter time", maxTailBytes>>20))
+	case t.bytes > t.machine.opts.MaxTailBytes:
+		t.failLocked(fmt.Sprintf("more than %d MiB were written meanwhile; merge at a quieter time, or raise --memory", t.machine.opts.MaxTailBytes>>20))
 	case t.broken == nil && next.data.Len() > 0:
 		t.batches = append(t.batches, next)
 	}

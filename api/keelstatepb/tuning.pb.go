@@ -310,6 +310,194 @@ func (x *SetSwitchesResponse) GetSwitches() map[string]string {
 	return nil
 }
 
+type GetMemoryRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`                       // empty = all
+	ByShard       bool                   `protobuf:"varint,2,opt,name=by_shard,json=byShard,proto3" json:"by_shard,omitempty"` // the parts of each shard and state, in place of the pools' totals
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetMemoryRequest) Reset() {
+	*x = GetMemoryRequest{}
+	mi := &file_keelstate_v1_tuning_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetMemoryRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetMemoryRequest) ProtoMessage() {}
+
+func (x *GetMemoryRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_keelstate_v1_tuning_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetMemoryRequest.ProtoReflect.Descriptor instead.
+func (*GetMemoryRequest) Descriptor() ([]byte, []int) {
+	return file_keelstate_v1_tuning_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *GetMemoryRequest) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *GetMemoryRequest) GetByShard() bool {
+	if x != nil {
+		return x.ByShard
+	}
+	return false
+}
+
+type GetMemoryResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Pools         []*MemoryPool          `protobuf:"bytes,1,rep,name=pools,proto3" json:"pools,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetMemoryResponse) Reset() {
+	*x = GetMemoryResponse{}
+	mi := &file_keelstate_v1_tuning_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetMemoryResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetMemoryResponse) ProtoMessage() {}
+
+func (x *GetMemoryResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_keelstate_v1_tuning_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetMemoryResponse.ProtoReflect.Descriptor instead.
+func (*GetMemoryResponse) Descriptor() ([]byte, []int) {
+	return file_keelstate_v1_tuning_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *GetMemoryResponse) GetPools() []*MemoryPool {
+	if x != nil {
+		return x.Pools
+	}
+	return nil
+}
+
+type MemoryPool struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	Pool          string                 `protobuf:"bytes,2,opt,name=pool,proto3" json:"pool,omitempty"` // see docs/config.md
+	Shard         uint64                 `protobuf:"varint,3,opt,name=shard,proto3" json:"shard,omitempty"`
+	State         string                 `protobuf:"bytes,4,opt,name=state,proto3" json:"state,omitempty"` // keyspace/name
+	Bytes         int64                  `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	LimitBytes    int64                  `protobuf:"varint,6,opt,name=limit_bytes,json=limitBytes,proto3" json:"limit_bytes,omitempty"` // of totals only
+	Error         string                 `protobuf:"bytes,7,opt,name=error,proto3" json:"error,omitempty"`                              // why the node did not answer
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MemoryPool) Reset() {
+	*x = MemoryPool{}
+	mi := &file_keelstate_v1_tuning_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MemoryPool) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MemoryPool) ProtoMessage() {}
+
+func (x *MemoryPool) ProtoReflect() protoreflect.Message {
+	mi := &file_keelstate_v1_tuning_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MemoryPool.ProtoReflect.Descriptor instead.
+func (*MemoryPool) Descriptor() ([]byte, []int) {
+	return file_keelstate_v1_tuning_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *MemoryPool) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *MemoryPool) GetPool() string {
+	if x != nil {
+		return x.Pool
+	}
+	return ""
+}
+
+func (x *MemoryPool) GetShard() uint64 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *MemoryPool) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *MemoryPool) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *MemoryPool) GetLimitBytes() int64 {
+	if x != nil {
+		return x.LimitBytes
+	}
+	return 0
+}
+
+func (x *MemoryPool) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
 var File_keelstate_v1_tuning_proto protoreflect.FileDescriptor
 
 const file_keelstate_v1_tuning_proto_rawDesc = "" +
@@ -338,10 +526,26 @@ const file_keelstate_v1_tuning_proto_rawDesc = "" +
 	"\bswitches\x18\x01 \x03(\v2/.keelstate.v1.SetSwitchesResponse.SwitchesEntryR\bswitches\x1a;\n" +
 	"\rSwitchesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x012\xb3\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"A\n" +
+	"\x10GetMemoryRequest\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x19\n" +
+	"\bby_shard\x18\x02 \x01(\bR\abyShard\"C\n" +
+	"\x11GetMemoryResponse\x12.\n" +
+	"\x05pools\x18\x01 \x03(\v2\x18.keelstate.v1.MemoryPoolR\x05pools\"\xad\x01\n" +
+	"\n" +
+	"MemoryPool\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
+	"\x04pool\x18\x02 \x01(\tR\x04pool\x12\x14\n" +
+	"\x05shard\x18\x03 \x01(\x04R\x05shard\x12\x14\n" +
+	"\x05state\x18\x04 \x01(\tR\x05state\x12\x14\n" +
+	"\x05bytes\x18\x05 \x01(\x03R\x05bytes\x12\x1f\n" +
+	"\vlimit_bytes\x18\x06 \x01(\x03R\n" +
+	"limitBytes\x12\x14\n" +
+	"\x05error\x18\a \x01(\tR\x05error2\x81\x02\n" +
 	"\x06Tuning\x12U\n" +
 	"\fExplainState\x12!.keelstate.v1.ExplainStateRequest\x1a\".keelstate.v1.ExplainStateResponse\x12R\n" +
-	"\vSetSwitches\x12 .keelstate.v1.SetSwitchesRequest\x1a!.keelstate.v1.SetSwitchesResponseB<Z:github.com/keelstate/keelstate/api/keelstatepb;keelstatepbb\x06proto3"
+	"\vSetSwitches\x12 .keelstate.v1.SetSwitchesRequest\x1a!.keelstate.v1.SetSwitchesResponse\x12L\n" +
+	"\tGetMemory\x12\x1e.keelstate.v1.GetMemoryRequest\x1a\x1f.keelstate.v1.GetMemoryResponseB<Z:github.com/keelstate/keelstate/api/keelstatepb;keelstatepbb\x06proto3"
 
 var (
 	file_keelstate_v1_tuning_proto_rawDescOnce sync.Once
@@ -355,29 +559,35 @@ func file_keelstate_v1_tuning_proto_rawDescGZIP() []byte {
 	return file_keelstate_v1_tuning_proto_rawDescData
 }
 
-var file_keelstate_v1_tuning_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_keelstate_v1_tuning_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_keelstate_v1_tuning_proto_goTypes = []any{
 	(*ExplainStateRequest)(nil),  // 0: keelstate.v1.ExplainStateRequest
 	(*ExplainStateResponse)(nil), // 1: keelstate.v1.ExplainStateResponse
 	(*Acceleration)(nil),         // 2: keelstate.v1.Acceleration
 	(*SetSwitchesRequest)(nil),   // 3: keelstate.v1.SetSwitchesRequest
 	(*SetSwitchesResponse)(nil),  // 4: keelstate.v1.SetSwitchesResponse
-	nil,                          // 5: keelstate.v1.SetSwitchesRequest.SwitchesEntry
-	nil,                          // 6: keelstate.v1.SetSwitchesResponse.SwitchesEntry
+	(*GetMemoryRequest)(nil),     // 5: keelstate.v1.GetMemoryRequest
+	(*GetMemoryResponse)(nil),    // 6: keelstate.v1.GetMemoryResponse
+	(*MemoryPool)(nil),           // 7: keelstate.v1.MemoryPool
+	nil,                          // 8: keelstate.v1.SetSwitchesRequest.SwitchesEntry
+	nil,                          // 9: keelstate.v1.SetSwitchesResponse.SwitchesEntry
 }
 var file_keelstate_v1_tuning_proto_depIdxs = []int32{
 	2, // 0: keelstate.v1.ExplainStateResponse.accelerations:type_name -> keelstate.v1.Acceleration
-	5, // 1: keelstate.v1.SetSwitchesRequest.switches:type_name -> keelstate.v1.SetSwitchesRequest.SwitchesEntry
-	6, // 2: keelstate.v1.SetSwitchesResponse.switches:type_name -> keelstate.v1.SetSwitchesResponse.SwitchesEntry
-	0, // 3: keelstate.v1.Tuning.ExplainState:input_type -> keelstate.v1.ExplainStateRequest
-	3, // 4: keelstate.v1.Tuning.SetSwitches:input_type -> keelstate.v1.SetSwitchesRequest
-	1, // 5: keelstate.v1.Tuning.ExplainState:output_type -> keelstate.v1.ExplainStateResponse
-	4, // 6: keelstate.v1.Tuning.SetSwitches:output_type -> keelstate.v1.SetSwitchesResponse
-	5, // [5:7] is the sub-list for method output_type
-	3, // [3:5] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	8, // 1: keelstate.v1.SetSwitchesRequest.switches:type_name -> keelstate.v1.SetSwitchesRequest.SwitchesEntry
+	9, // 2: keelstate.v1.SetSwitchesResponse.switches:type_name -> keelstate.v1.SetSwitchesResponse.SwitchesEntry
+	7, // 3: keelstate.v1.GetMemoryResponse.pools:type_name -> keelstate.v1.MemoryPool
+	0, // 4: keelstate.v1.Tuning.ExplainState:input_type -> keelstate.v1.ExplainStateRequest
+	3, // 5: keelstate.v1.Tuning.SetSwitches:input_type -> keelstate.v1.SetSwitchesRequest
+	5, // 6: keelstate.v1.Tuning.GetMemory:input_type -> keelstate.v1.GetMemoryRequest
+	1, // 7: keelstate.v1.Tuning.ExplainState:output_type -> keelstate.v1.ExplainStateResponse
+	4, // 8: keelstate.v1.Tuning.SetSwitches:output_type -> keelstate.v1.SetSwitchesResponse
+	6, // 9: keelstate.v1.Tuning.GetMemory:output_type -> keelstate.v1.GetMemoryResponse
+	7, // [7:10] is the sub-list for method output_type
+	4, // [4:7] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_keelstate_v1_tuning_proto_init() }
@@ -391,7 +601,7 @@ func file_keelstate_v1_tuning_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_keelstate_v1_tuning_proto_rawDesc), len(file_keelstate_v1_tuning_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -21,6 +21,7 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	Tuning_ExplainState_FullMethodName = "/keelstate.v1.Tuning/ExplainState"
 	Tuning_SetSwitches_FullMethodName  = "/keelstate.v1.Tuning/SetSwitches"
+	Tuning_GetMemory_FullMethodName    = "/keelstate.v1.Tuning/GetMemory"
 )
 
 // TuningClient is the client API for Tuning service.
@@ -34,6 +35,8 @@ type TuningClient interface {
 	ExplainState(ctx context.Context, in *ExplainStateRequest, opts ...grpc.CallOption) (*ExplainStateResponse, error)
 	// SetSwitches changes switches, all or none. It needs cluster version 3.
 	SetSwitches(ctx context.Context, in *SetSwitchesRequest, opts ...grpc.CallOption) (*SetSwitchesResponse, error)
+	// GetMemory shows how nodes use their memory budget. It needs no quorum.
+	GetMemory(ctx context.Context, in *GetMemoryRequest, opts ...grpc.CallOption) (*GetMemoryResponse, error)
 }
 
 type tuningClient struct {
@@ -64,6 +67,16 @@ func (c *tuningClient) SetSwitches(ctx context.Context, in *SetSwitchesRequest, 
 	return out, nil
 }
 
+func (c *tuningClient) GetMemory(ctx context.Context, in *GetMemoryRequest, opts ...grpc.CallOption) (*GetMemoryResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetMemoryResponse)
+	err := c.cc.Invoke(ctx, Tuning_GetMemory_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // TuningServer is the server API for Tuning service.
 // All implementations must embed UnimplementedTuningServer
 // for forward compatibility.
@@ -75,6 +88,8 @@ type TuningServer interface {
 	ExplainState(context.Context, *ExplainStateRequest) (*ExplainStateResponse, error)
 	// SetSwitches changes switches, all or none. It needs cluster version 3.
 	SetSwitches(context.Context, *SetSwitchesRequest) (*SetSwitchesResponse, error)
+	// GetMemory shows how nodes use their memory budget. It needs no quorum.
+	GetMemory(context.Context, *GetMemoryRequest) (*GetMemoryResponse, error)
 	mustEmbedUnimplementedTuningServer()
 }
 
@@ -90,6 +105,9 @@ func (UnimplementedTuningServer) ExplainState(context.Context, *ExplainStateRequ
 }
 func (UnimplementedTuningServer) SetSwitches(context.Context, *SetSwitchesRequest) (*SetSwitchesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetSwitches not implemented")
+}
+func (UnimplementedTuningServer) GetMemory(context.Context, *GetMemoryRequest) (*GetMemoryResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetMemory not implemented")
 }
 func (UnimplementedTuningServer) mustEmbedUnimplementedTuningServer() {}
 func (UnimplementedTuningServer) testEmbeddedByValue()                {}
@@ -148,6 +166,24 @@ func _Tuning_SetSwitches_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Tuning_GetMemory_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetMemoryRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TuningServer).GetMemory(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Tuning_GetMemory_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TuningServer).GetMemory(ctx, req.(*GetMemoryRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Tuning_ServiceDesc is the grpc.ServiceDesc for Tuning service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -162,6 +198,10 @@ var Tuning_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SetSwitches",
 			Handler:    _Tuning_SetSwitches_Handler,
+		},
+		{
+			MethodName: "GetMemory",
+			Handler:    _Tuning_GetMemory_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

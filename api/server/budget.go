@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 	"sync"
+
+	"github.com/keelstate/keelstate/internal/memory"
 )
 
 // budget is a number of bytes that all connections share. When it is used up,
@@ -11,6 +13,8 @@ import (
 // is for connections that hold little, so small requests pass large ones.
 type budget struct {
 	limit int
+	// node, if its memory is tight, cuts the limit to an eighth.
+	node *memory.Budget
 
 	mu      sync.Mutex
 	used    int
@@ -31,14 +35,27 @@ type waiter struct {
 	granted chan struct{}
 }
 
+func (b *budget) limitNow() int {
+	if b.node.Tight() {
+		return b.limit / 8
+	}
+	return b.limit
+}
+
+func (b *budget) bytes() int64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return int64(b.used)
+}
+
 func (a *account) fitsReserve(n int) bool {
-	b := a.of
-	return a.held+n <= b.limit/64 && b.used+n <= b.limit+b.limit/4
+	limit := a.of.limitNow()
+	return a.held+n <= limit/64 && a.of.used+n <= limit+limit/4
 }
 
 // fits lets a request that is larger than the whole budget run alone.
 func (a *account) fits(n int) bool {
-	return a.of.used+n <= a.of.limit || a.of.used == 0 || a.fitsReserve(n)
+	return a.of.used+n <= a.of.limitNow() || a.of.used == 0 || a.fitsReserve(n)
 }
 
 func (a *account) addLocked(n int) {

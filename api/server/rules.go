@@ -50,6 +50,7 @@ var rules = map[string]rule{
 	"/keelstate.v1.NonKeyed/Write":           writers,
 
 	"/keelstate.v1.Tuning/ExplainState": readers,
+	"/keelstate.v1.Tuning/GetMemory":    admins,
 	"/keelstate.v1.Tuning/SetSwitches":  admins | audited,
 
 	"/keelstate.v1.Checkpoints/ListParticipants":      writers,

@@ -23,6 +23,7 @@ import (
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/certs"
 	"github.com/keelstate/keelstate/internal/connlimit"
+	"github.com/keelstate/keelstate/internal/memory"
 )
 
 // Options of a server; the zero value means the documented defaults.
@@ -52,6 +53,8 @@ type Options struct {
 	// ReceiveBytes bounds the node's requests that are still being received. Above
 	// it, the connection that holds most is closed. Default 256 MiB.
 	ReceiveBytes int
+	// Memory is told what those three hold, and reduces WriteBytes while it is tight.
+	Memory *memory.Budget
 	// StallTimeout is how long a client may leave its answers unread while ReadBytes
 	// is used up. Then its connection is closed. Default 2 s.
 	StallTimeout time.Duration
@@ -141,8 +144,11 @@ func New(b Backend, o Options) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{backend: b, opts: o, logger: o.Logger, metrics: m, draining: make(chan struct{}), health: health.NewServer(),
-		answers: budget{limit: o.ReadBytes}, writes: budget{limit: o.WriteBytes}, outbox: outbox{CodecV2: nameCodec{encoding.GetCodecV2(proto.Name)}}}
+		answers: budget{limit: o.ReadBytes}, writes: budget{limit: o.WriteBytes, node: o.Memory}, outbox: outbox{CodecV2: nameCodec{encoding.GetCodecV2(proto.Name)}}}
 	s.audit, s.gate = audit.New(o.Logger), connlimit.New(connlimit.Default(o.MaxConnections), o.Logger)
+	o.Memory.Track(memory.Answers, s.answers.bytes)
+	o.Memory.Track(memory.PendingWrites, s.writes.bytes)
+	o.Memory.Track(memory.Requests, s.received.Load)
 	opts := append([]grpc.ServerOption{
 		grpc.MaxRecvMsgSize(state.MaxMessageBytes),
 		grpc.MaxSendMsgSize(state.MaxMessageBytes),

@@ -63,3 +63,18 @@ func (c *entryCache) remove(lo, hi uint64) {
 }
 
 func (c *entryCache) clear() { *c = entryCache{} }
+
+// CacheBytes is the memory that the group's cached entries take.
+func (g *GroupLog) CacheBytes() int64 {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return int64(g.mu.cache.bytes)
+}
+
+// CacheBytes is the memory that the cached entries of all groups take.
+func (l *Log) CacheBytes() (sum int64) {
+	for _, g := range l.allGroups() {
+		sum += g.CacheBytes()
+	}
+	return sum
+}

@@ -182,6 +182,9 @@ func (g *Group) hasRoomLocked(size int) bool {
 	return g.mu.bytes == 0 || g.mu.bytes+size <= groupQueueFloor || int(g.t.queued.Load())+size <= g.t.opts.GroupQueueBytes
 }
 
+// QueuedBytes is the size of the received appends that wait, over all groups.
+func (t *Transport) QueuedBytes() int64 { return t.queued.Load() }
+
 func (g *Group) addQueuedLocked(size int) {
 	g.mu.bytes += size
 	g.t.queued.Add(int64(size))

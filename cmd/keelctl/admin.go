@@ -168,7 +168,7 @@ func (a *app) topology(ctx context.Context) (t *keelstatepb.Topology, err error)
 
 func (a *app) nodeCommand() *cobra.Command {
 	c := &cobra.Command{Use: "node", Short: "List, add, remove and recover nodes", Example: "  keelctl node list"}
-	c.AddCommand(a.nodeAdd(), a.nodeReplace(), a.nodeDrain(), a.nodeRemove(), a.nodeRejoin(), &cobra.Command{
+	c.AddCommand(a.nodeAdd(), a.nodeReplace(), a.nodeDrain(), a.nodeRemove(), a.nodeRejoin(), a.nodeMemory(), &cobra.Command{
 		Use: "list", Short: "List the nodes of the cluster", Args: cobra.NoArgs,
 		Example: "  keelctl node list\n  keelctl node list -o jsonl --columns id,grpc",
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -46,6 +46,7 @@ var columns = map[string]string{
 	"state declare":       stateColumns + " created",
 	"state watermark":     "keyspace atLeast",
 	"state list":          stateColumns,
+	"node memory":         "node shard pool state bytes limitBytes percent error",
 	"state explain":       explainColumns,
 	"state set":           "keyspace name cache memtable filter merge compression",
 	"state drop":          "keyspace name id stateKind shards keys more",

@@ -67,7 +67,7 @@ var lines = [][]string{
 	{"state", "declare", "k", "gone", "--kind", "value"},
 	{"state", "declare", "k", "t", "--kind", "value", "--ttl", "30d", "--ttl-time", "event"}, {"state", "watermark", "k", "1000"},
 	{"state", "list"},
-	{"state", "set", "k", "v", "--cache", "off"}, {"state", "explain", "k", "v"},
+	{"state", "set", "k", "v", "--cache", "off"}, {"state", "explain", "k", "v"}, {"node", "memory", "--by-shard"},
 	{"state", "drop", "k", "gone", "--dry-run"}, {"state", "drop", "k", "gone", "--yes"},
 	{"value", "set", "k", "v", "7", "--key", "x"}, {"value", "get", "k", "v", "--key", "x"},
 	{"value", "cas", "k", "v", "8", "--key", "x", "--if-equal", "7"},
@@ -223,7 +223,7 @@ func noteKeys(t *testing.T, printed map[string]map[string]bool, leaf, stdout str
 func readsOnly(line []string) bool {
 	for _, word := range line[:min(2, len(line))] {
 		switch word {
-		case "get", "list", "show", "watch", "status", "version", "explain", "entries", "keys", "values", "contains", "is-empty", "scan":
+		case "get", "list", "show", "watch", "status", "version", "explain", "memory", "entries", "keys", "values", "contains", "is-empty", "scan":
 			return !slices.Contains([]string{"add", "add-all", "update", "clear"}, line[min(1, len(line)-1)])
 		}
 	}

@@ -29,6 +29,8 @@ func TestSwitchesChangeLive(t *testing.T) {
 		{"state set k r --cache auto -o jsonl", exitDone, `"merge":"off"`},
 		{explain, exitDone, `"switch":"cache","setting":"auto","active":"on"`},
 		{"state set k r --cache maybe", exitUsage, "auto, on, off"},
+		{"node memory n1 --by-shard -o jsonl", exitDone, `"shard":2,"pool":"memtables","state":"k/r"`},
+		{"node memory n9", exitNotFound, "node list"},
 		{"state set k r", exitUsage, "memtable"},
 		{"state set k none --cache off", exitNotFound, "state list"},
 		{"state explain k none", exitNotFound, "state list"},

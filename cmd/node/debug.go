@@ -189,7 +189,7 @@ func verifyStore(w io.Writer, dir string) (err error) {
 	if err != nil {
 		return err
 	}
-	driver, err := newDriver(&config{engine: m.Engine, memory: minMemory})
+	driver, _, err := newDriver(&config{engine: m.Engine, memory: minMemory})
 	if err != nil {
 		return err
 	}

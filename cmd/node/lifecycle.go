@@ -10,7 +10,6 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
-	"runtime/debug"
 	"strconv"
 	"sync"
 	"time"
@@ -20,12 +19,10 @@ import (
 	"github.com/keelstate/keelstate/api/server"
 	"github.com/keelstate/keelstate/cluster"
 	"github.com/keelstate/keelstate/engine"
-	"github.com/keelstate/keelstate/engine/mem"
-	"github.com/keelstate/keelstate/engine/rocks"
-	"github.com/keelstate/keelstate/internal/accel"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/certs"
 	"github.com/keelstate/keelstate/internal/connlimit"
+	"github.com/keelstate/keelstate/internal/memory"
 	"github.com/keelstate/keelstate/objectstore"
 )
 
@@ -37,6 +34,7 @@ type process struct {
 	grpc     net.Listener
 	certs    *certs.Store // nil without TLS
 	driver   engine.Driver
+	memory   *memory.Budget
 	objects  objectstore.Store // nil: none is configured
 	attempts objectstore.Store // the same without repeats
 	observer *observer
@@ -87,7 +85,7 @@ func start(c *config, log *slog.Logger) (_ *process, err error) {
 	if err = p.startHTTP(); err != nil {
 		return nil, err
 	}
-	if p.driver, err = newDriver(c); err != nil {
+	if p.driver, p.memory, err = newDriver(c); err != nil {
 		return nil, err
 	}
 	if err = p.openObjects(); err != nil {
@@ -142,22 +140,6 @@ func (p *process) startHTTP() error {
 	return nil
 }
 
-// newDriver makes the storage engine and divides the memory budget: RocksDB
-// gets half for its caches and buffers, Go the rest as its soft limit.
-func newDriver(c *config) (engine.Driver, error) {
-	if c.engine == mem.Name {
-		debug.SetMemoryLimit(c.memory)
-		return mem.NewDriver(), nil
-	}
-	share := c.memory / 2
-	d, err := rocks.NewDriver(rocks.Options{MemoryBytes: share})
-	if err != nil {
-		return nil, fmt.Errorf("starting the storage engine: %w", err)
-	}
-	debug.SetMemoryLimit(c.memory - share)
-	return accel.NewDriver(d, c.memory/16), nil // the state cache is part of Go's half
-}
-
 // boundLog sets the bounds of the logs in the proportions of the cluster's
 // defaults, which it leaves as they are.
 func (c *config) boundLog(o *cluster.Options) {
@@ -174,7 +156,7 @@ func (p *process) startNode() error {
 	o := cluster.Options{
 		NodeID: base.NodeID(c.nodeID), DataDir: c.dataDir, Zone: c.zone,
 		RaftAddr: c.raftAddr, AdvertiseRaftAddr: c.advertiseRaft, GRPCAddr: c.advertiseGRPC, HTTPAddr: c.advertiseHTTP,
-		Driver: p.driver, Logger: p.log, Registerer: p.registry, OnFatal: p.fatal,
+		Driver: p.driver, Memory: p.memory, Logger: p.log, Registerer: p.registry, OnFatal: p.fatal,
 	}
 	if c.gossipAddr != "" {
 		o.Gossip = p.gossip
@@ -228,10 +210,10 @@ func (p *process) fatal(err error) {
 var exit = os.Exit
 
 func (p *process) startServer() error {
-	share := int(p.conf.memory / 8) // docs/config.md, "Memory"
+	limit := func(pool memory.Pool) int { return int(p.memory.Limit(pool)) }
 	s, err := server.New(server.Node(p.node), server.Options{Logger: p.log, Registerer: p.registry,
 		Certs: p.certs, MaxConnections: p.conf.maxConnections, MaxCalls: p.conf.maxStreams,
-		ReadBytes: max(share, 32<<20), WriteBytes: max(share, 64<<20), ReceiveBytes: max(2*share, 128<<20)})
+		Memory: p.memory, ReadBytes: limit(memory.Answers), WriteBytes: limit(memory.PendingWrites), ReceiveBytes: limit(memory.Requests)})
 	if err != nil {
 		return fmt.Errorf("starting the gRPC server: %w", err)
 	}

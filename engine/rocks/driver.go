@@ -149,6 +149,16 @@ func (d *Driver) MemtableBytes() uint64 {
 	return uint64(C.ks_driver_memtable_usage(d.c))
 }
 
+// CacheBytes is what the block cache holds now, memtables included.
+func (d *Driver) CacheBytes() uint64 {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.mu.closed {
+		return 0
+	}
+	return uint64(C.ks_driver_cache_usage(d.c))
+}
+
 // claim reserves a directory, by its absolute path.
 func (d *Driver) claim(dir string) (string, error) {
 	abs, err := filepath.Abs(dir)

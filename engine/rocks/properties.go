@@ -35,3 +35,12 @@ func (s *Store) addStats(st *engine.Stats, f *family) {
 	st.Level0Files += int(s.property(f, propLevel0Files))
 	st.WriteStalled = st.WriteStalled || s.property(f, propWriteStopped) != 0 || s.property(f, propDelayedWriteRate) != 0
 }
+
+// Healthy reports whether the store is open and has no background error.
+func (s *Store) Healthy() bool {
+	if !s.gate.enter() {
+		return false
+	}
+	defer s.gate.leave()
+	return s.failed() == nil
+}

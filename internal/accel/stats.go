@@ -33,3 +33,9 @@ func (s *Store) Stats() engine.Stats {
 	st.Keys += s.CacheStats().Keys
 	return st
 }
+
+// Healthy reports whether the engine is known to have no background error.
+func (s *Store) Healthy() bool {
+	below, ok := s.below.(interface{ Healthy() bool })
+	return ok && below.Healthy()
+}

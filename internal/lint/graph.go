@@ -158,6 +158,7 @@ func mayImport() map[string][]string {
 		"internal/accel":               {"internal/base", "internal/tuning", "engine"},
 		"internal/activity":            {},
 		"internal/console":             {"internal/activity"},
+		"internal/memory":              {},
 		"internal/tuning":              {"internal/base"},
 		"internal/joinfmt":             {"internal/base"},
 		"internal/ttl":                 {"internal/base"},

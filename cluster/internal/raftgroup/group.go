@@ -124,7 +124,7 @@ func (g *Group) raftConfig() *raft.Config {
 	c.ElectionTimeout = g.opts.ElectionTimeout
 	c.LeaderLeaseTimeout = g.opts.ElectionTimeout
 	c.CommitTimeout = g.opts.CommitTimeout
-	c.MaxAppendEntries = 512
+	c.MaxAppendEntries = 64 // raft loads so many at once for a follower, whatever their size
 	c.BatchApplyCh = true
 	c.ShutdownOnRemove = false
 	c.SnapshotThreshold = math.MaxUint64

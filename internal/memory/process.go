@@ -1,0 +1,41 @@
+package memory
+
+import (
+	"fmt"
+	"os"
+	"runtime/debug"
+	"runtime/metrics"
+)
+
+// gcPercent trades memory that the budget grants anyway for fewer collections.
+const gcPercent = 400
+
+// GovernProcess applies the budget to the Go runtime, and tracks the heap and the process.
+func (b *Budget) GovernProcess() {
+	debug.SetMemoryLimit(b.Limit(GoHeap))
+	if os.Getenv("GOGC") == "" {
+		debug.SetGCPercent(gcPercent)
+	}
+	b.Track(GoHeap, liveHeap)
+	b.Track(Process, resident)
+}
+
+// liveHeap is what the last collection found in use.
+func liveHeap() int64 {
+	sample := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	metrics.Read(sample)
+	return int64(sample[0].Value.Uint64())
+}
+
+// resident is 0 on a system without /proc.
+func resident() int64 {
+	var virtual, pages int64
+	text, err := os.ReadFile("/proc/self/statm")
+	if err == nil {
+		_, err = fmt.Sscan(string(text), &virtual, &pages)
+	}
+	if err != nil {
+		return 0
+	}
+	return pages * int64(os.Getpagesize())
+}
