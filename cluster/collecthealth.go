@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"runtime"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -52,6 +53,21 @@ func (n *Node) collectHealth(ch chan<- prometheus.Metric) {
 		}
 		if live, known := g.LiveVoters(); known {
 			send(missingVotersDesc, float64(max(0, want-live)), g.ID.String())
+		}
+	}
+}
+
+// pollSystemVoters keeps the system group's count of live voters current. The leaders of
+// shards poll in their own checks.
+func (n *Node) pollSystemVoters() {
+	for {
+		select {
+		case <-n.ctx.Done():
+			return
+		case <-time.After(2 * n.opts.CheckInterval):
+		}
+		if s := n.system.Load(); s != nil && s.Office.Load() != nil {
+			s.PollMembers()
 		}
 	}
 }

@@ -187,6 +187,7 @@ func (n *Node) Start() error {
 	n.spawn(n.scrubLoop)
 	n.spawn(n.rescaleLoop)
 	n.spawn(n.policyLoop)
+	n.spawn(n.pollSystemVoters)
 	n.spawn(func() { n.metrics.activity.Run(n.ctx) })
 	n.spawn(n.backup.CheckpointLoop)
 	return nil
