@@ -11,6 +11,7 @@
 #   ttl      writes with and without a TTL on three nodes
 #   ttldisk  disk use of one store after 10 million writes with a TTL
 #   broadcast  time until a broadcast write reaches all nodes and 1,000 watchers
+#   console  writes with and without an open web console; only when named
 #   resume   time until writes resume after SIGKILL of a leader
 #   restart  restart of a node with 1 GB of state
 #   checkpoints  all of these, on nodes and an S3 service that they start and
@@ -263,6 +264,12 @@ run_broadcast() {
     memory
 }
 
+run_console() {
+    fresh
+    part console "three nodes, $shards shards, 64 clients, single writes; the page's requests, without a browser"
+    ks console --endpoints "$endpoints" --http "http://127.0.0.1:$((http + 1))" --rounds "${ROUNDS:-17}"
+}
+
 run_resume() {
     fresh
     part resume "the leader of most shards dies by SIGKILL, $rounds rounds; one writer for each shard"
@@ -307,7 +314,7 @@ run_checkpoints() {
 parts=("$@")
 [ "${#parts[@]}" -gt 0 ] || parts=(engine log writes reads ttl ttldisk broadcast resume restart checkpoints)
 for p in "${parts[@]}"; do
-    case $p in engine | log | writes | reads | baseline | flights | ttl | ttldisk | broadcast | resume | restart | checkpoints | checkpoint | modes | rollback | restore | catchup | rescale) ;; *) usage ;; esac
+    case $p in engine | log | writes | reads | baseline | flights | ttl | ttldisk | broadcast | console | resume | restart | checkpoints | checkpoint | modes | rollback | restore | catchup | rescale) ;; *) usage ;; esac
 done
 
 needs_nodes=""
