@@ -80,6 +80,8 @@ tools: deps ## install the test tools into .deps/bin, once (versitygw, golangci-
 	@build/deps.sh rocksdb-tools
 	@GO="$(GO)" build/tools.sh
 	@GO="$(GO)" build/golangci.sh
+	@build/deps.sh chromium-driver
+	@build/prometheus.sh
 
 build: node keelctl harness flights ## build bin/keelstate-node, keelctl, keelstate-jepsen and the examples
 
@@ -127,6 +129,7 @@ meta: deps ## random operations against a model
 	@$(runtests) -stages meta
 
 crash: deps ## tests that crash or kill what they test
+	@build/deps.sh chromium-driver
 	@$(runtests) -stages crash
 
 rescale: ## 3, 5, 4 and 3 real nodes with splits, merges, moves and kills, checked

@@ -25,7 +25,7 @@ func (n *Node) Overview(ctx context.Context) *console.Overview {
 	v, err := n.metaView()
 	switch err = cmp.Or(statusErr, err); {
 	case err != nil && n.Identity().Cluster == "":
-		return console.Uninitialized(self, n.emptyNodes())
+		return console.Uninitialized(self, n.opts.GRPCAddr, n.emptyNodes())
 	case errors.Is(err, base.ErrNotReady) && !n.Removed():
 		return console.NoCluster(self, n.whyNoMetadata())
 	case err != nil:
@@ -104,9 +104,9 @@ func overviewGroups(st *ClusterStatus, system ShardInfo) (out []console.Group) {
 	reported := reportedReplicas(st)
 	for _, sh := range append([]ShardInfo{system}, st.Topology.Shards...) {
 		g := console.Group{Name: sh.ID.String(), Lo: int(sh.Range.Lo), Hi: int(sh.Range.Hi), Replicas: []console.Replica{}}
-		var commit, term uint64
+		var applied, term uint64
 		for node, s := range reported[sh.ID] {
-			commit = max(commit, s.Commit, s.Applied)
+			applied = max(applied, s.Applied) // not Commit, which counts entries that nobody applies
 			if s.State == "leader" && s.Term > term {
 				g.Leader, term = string(node), s.Term
 			}
@@ -114,7 +114,7 @@ func overviewGroups(st *ClusterStatus, system ShardInfo) (out []console.Group) {
 		for _, want := range sh.Replicas {
 			r := console.Replica{Node: string(want.Node), Voter: want.Voter, State: console.ReplicaMissing}
 			if s, ok := reported[sh.ID][want.Node]; ok {
-				r.State, r.Lag, r.Bytes, r.Damage = s.State, commit-s.Applied, s.DiskBytes, s.Damage
+				r.State, r.Lag, r.Bytes, r.Damage = s.State, applied-s.Applied, s.DiskBytes, s.Damage
 				r.Votes = s.Voter && s.Damage == "" && s.State != "stopped"
 				if s.DamageFound {
 					r.Damage = cmp.Or(r.Damage, "a scrub found corruption; the node's log names the file")

@@ -111,8 +111,9 @@ func (r *replica) addUsage(total usageByState, states []*meta.Declaration) {
 	stats := store.Stats()
 	for _, d := range states {
 		id := engine.FamilyID(d.ID)
-		u := console.Usage{Shards: 1, Bytes: stats.ByFamilyBytes[id], MemtableBytes: stats.ByFamilyMemtableBytes[id], Accelerations: map[string]int{}}
+		u := console.Usage{Shards: 1, Bytes: stats.ByFamilyBytes[id], BufferedBytes: stats.ByFamilyMemtableBytes[id], Accelerations: map[string]int{}}
 		if s, ok := store.(*accel.Store); ok {
+			u.BufferedBytes += s.PendingBytes(id)
 			choices := s.Choices(id)
 			noMergeWithTTL(d, choices)
 			for name, c := range choices {

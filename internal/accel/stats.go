@@ -39,3 +39,17 @@ func (s *Store) Healthy() bool {
 	below, ok := s.below.(interface{ Healthy() bool })
 	return ok && below.Healthy()
 }
+
+// PendingBytes estimates a state's part of the cache by its share of the pending keys.
+func (s *Store) PendingBytes(id engine.FamilyID) uint64 {
+	e := s.pending.Load()
+	if e == nil {
+		return 0
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if t := e.tables[id]; t != nil && e.keys > 0 {
+		return uint64(e.bytes) / uint64(e.keys) * uint64(len(t.entries))
+	}
+	return 0
+}

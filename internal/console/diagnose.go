@@ -3,6 +3,7 @@ package console
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -15,19 +16,29 @@ func NoCluster(node, cause string) *Overview {
 
 // Uninitialized is the overview of an empty node. members holds ID=RAFT-ADDRESS for the
 // empty nodes that it knows, its own first.
-func Uninitialized(node string, members []string) *Overview {
+func Uninitialized(node, endpoint string, members []string) *Overview {
 	return &Overview{AnsweredBy: node, Health: NotInitialized, Problems: []Problem{
 		{Title: "Start a new cluster", Cause: "this node does not belong to a cluster yet",
 			Remedy:  "Check that the list has all your nodes, then run:",
-			Command: "keelctl cluster init --nodes " + strings.Join(slices.Sorted(slices.Values(members)), ",")},
+			Command: "keelctl cluster init --nodes " + shellWord(strings.Join(slices.Sorted(slices.Values(members)), ",")) + " --endpoints " + shellWord(endpoint)},
 		{Title: "Or join an existing cluster", Cause: "a node does not join by itself",
-			Remedy: "Run this against a member. If this node has lost its disk, use node replace instead.", Command: "keelctl node add " + members[0]},
+			Remedy: "If this node was a member and lost its disk, use keelctl node replace. Otherwise, run against a member:", Command: "keelctl node add " + shellWord(members[0])},
 	}}
+}
+
+var plainWord = regexp.MustCompile(`^[\w.,:=-]+$`)
+
+// shellWord quotes a name for a command that users paste into a shell.
+func shellWord(s string) string {
+	if plainWord.MatchString(s) {
+		return s
+	}
+	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }
 
 // Diagnose adds the problems that follow from the rest of the overview, and sets Health.
 func (o *Overview) Diagnose() {
-	o.Problems = slices.Concat(o.byCause(leaderless), o.nodeProblems(), o.byCause(weakReplicas), o.Problems, o.taskProblems())
+	o.Problems = slices.Concat(byCause(o.Groups, leaderless), byCause(o.Nodes, nodeProblems), byCause(o.Groups, weakReplicas), o.Problems, o.failedCheckpoint())
 	switch {
 	case slices.ContainsFunc(o.Problems, func(p Problem) bool { return p.Critical }):
 		o.Health = Unavailable
@@ -38,20 +49,23 @@ func (o *Overview) Diagnose() {
 	}
 }
 
-// byCause reports each problem once, with the groups that have it at the end of its title.
-func (o *Overview) byCause(find func(Group) []Problem) []Problem {
+func (g Group) name() string { return g.Name }
+func (n Node) name() string  { return n.ID }
+
+// byCause reports each problem once, with those that have it at the end of its title.
+func byCause[T interface{ name() string }](all []T, find func(T) []Problem) []Problem {
 	var out []Problem
-	groups := map[Problem][]string{}
-	for _, g := range o.Groups {
-		for _, p := range find(g) {
-			if groups[p] == nil {
+	names := map[Problem][]string{}
+	for _, one := range all {
+		for _, p := range find(one) {
+			if names[p] == nil {
 				out = append(out, p)
 			}
-			groups[p] = append(groups[p], g.Name)
+			names[p] = append(names[p], one.name())
 		}
 	}
 	for i, p := range out {
-		out[i].Title += ": " + shortList(groups[p])
+		out[i].Title += ": " + shortList(names[p])
 	}
 	return out
 }
@@ -84,9 +98,13 @@ func leaderless(g Group) []Problem {
 		return []Problem{{Critical: true, Title: "No leader", Cause: "enough voters answer, but none of them has won an election yet",
 			Remedy: "An election takes seconds. If this lasts, check the disks and the network between the nodes."}}
 	}
+	remedy := "All of these nodes answer. A new shard starts within seconds; if this lasts, read their logs."
+	if slices.ContainsFunc(g.Replicas, func(r Replica) bool { return r.State == ReplicaUnreachable }) {
+		remedy = "Start the missing nodes on their data directories. If they are running, this node may be the one that is cut off."
+	}
 	return []Problem{{Critical: true, Title: "No quorum",
 		Cause:  fmt.Sprintf("this node sees %d of %d voters, and a quorum is %d. Missing: %s", have, voters, need, strings.Join(absent, ", ")),
-		Remedy: "Start the missing nodes on their data directories. If they are running, this node may be the one that is cut off."}}
+		Remedy: remedy}}
 }
 
 func weakReplicas(g Group) (out []Problem) {
@@ -95,7 +113,7 @@ func weakReplicas(g Group) (out []Problem) {
 		case r.Damage != "":
 			out = append(out, Problem{Title: "Damaged replica on " + r.Node, Cause: r.Damage,
 				Remedy: "It is rebuilt once the other replicas form a quorum. Check the disk."})
-		case r.Voter && !r.Votes && r.State != ReplicaUnreachable:
+		case g.Leader != "" && r.Voter && !r.Votes && r.State != ReplicaUnreachable:
 			out = append(out, Problem{Title: "Missing voter on " + r.Node, Cause: "the replica is starting or being rebuilt",
 				Remedy: "Stop no other node until it has caught up."})
 		}
@@ -103,25 +121,18 @@ func weakReplicas(g Group) (out []Problem) {
 	return out
 }
 
-func (o *Overview) nodeProblems() (out []Problem) {
-	for _, n := range o.Nodes {
-		switch {
-		case n.Unreachable != "":
-			out = append(out, Problem{Title: "Node " + n.ID + " is unreachable", Cause: n.Unreachable,
-				Remedy: "Start it or check the network. If its disk is lost, start it empty and run:", Command: "keelctl node replace " + n.ID})
-		case n.NotReady != "":
-			out = append(out, Problem{Title: "Node " + n.ID + " is not ready", Cause: n.NotReady})
-		}
+func nodeProblems(n Node) []Problem {
+	switch {
+	case n.Unreachable != "":
+		return []Problem{{Title: "Node unreachable", Cause: n.Unreachable, Command: "keelctl node replace " + shellWord(n.ID),
+			Remedy: "Start it or check the network. If its disk is lost and the others have a quorum, start it empty and run:"}}
+	case n.NotReady != "":
+		return []Problem{{Title: "Not ready", Cause: n.NotReady}}
 	}
-	return out
+	return nil
 }
 
-func (o *Overview) taskProblems() (out []Problem) {
-	for _, op := range o.Operations {
-		if op.Running && op.Error != "" {
-			out = append(out, Problem{Title: fmt.Sprintf("Operation %d (%s) is waiting", op.ID, op.Kind), Cause: op.Error})
-		}
-	}
+func (o *Overview) failedCheckpoint() (out []Problem) {
 	i := slices.IndexFunc(o.Checkpoints, func(c Checkpoint) bool { return c.EndedMs != 0 })
 	if i >= 0 && o.Checkpoints[i].Phase == "failed" {
 		c := o.Checkpoints[i]

@@ -61,7 +61,7 @@ interface State {
   eventTime: boolean;
   shards: number;
   bytes: number;
-  memtableBytes: number;
+  bufferedBytes: number;
   accelerations?: Record<string, number>;
 }
 

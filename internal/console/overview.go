@@ -78,7 +78,7 @@ type Replica struct {
 	// Voter says that it should vote, and Votes that it does.
 	Voter bool `json:"voter"`
 	Votes bool `json:"votes"`
-	// Lag is how many entries are committed on any replica and not applied on this one.
+	// Lag is how many entries another replica has applied and this one has not.
 	Lag    uint64 `json:"lag"`
 	Bytes  uint64 `json:"bytes"`
 	Damage string `json:"damage,omitempty"`
@@ -99,14 +99,14 @@ type State struct {
 type Usage struct {
 	Shards        int    `json:"shards"`
 	Bytes         uint64 `json:"bytes"`
-	MemtableBytes uint64 `json:"memtableBytes"`
+	BufferedBytes uint64 `json:"bufferedBytes"`
 	// Accelerations counts shards by "switch=value".
 	Accelerations map[string]int `json:"accelerations,omitempty"`
 }
 
 // Plus returns the usage of both sets of shards.
 func (u Usage) Plus(o Usage) Usage {
-	sum := Usage{u.Shards + o.Shards, u.Bytes + o.Bytes, u.MemtableBytes + o.MemtableBytes, map[string]int{}}
+	sum := Usage{u.Shards + o.Shards, u.Bytes + o.Bytes, u.BufferedBytes + o.BufferedBytes, map[string]int{}}
 	for _, part := range []Usage{u, o} {
 		for name, shards := range part.Accelerations {
 			sum.Accelerations[name] += shards

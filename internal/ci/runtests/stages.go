@@ -70,6 +70,7 @@ func runChecks(ctx context.Context, r *runner) tally {
 	t.add(r.gofmt(ctx))
 	t.add(r.check(ctx, "checks", "golangci-lint", lintCommand...))
 	t.add(r.checkPython(ctx))
+	t.add(r.check(ctx, "checks", "tsc and eslint", "build/weblint.sh"))
 	// Never from the cache: what the rules look at are all files of the tree.
 	t.add(r.goTest(ctx, "checks", []string{"./internal/lint/..."}, "-count=1"))
 	return t

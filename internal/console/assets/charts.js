@@ -46,5 +46,5 @@ export function showCharts({ activity: { points = [], intervalMs, missing } }) {
   throughput.setData([times, points.map((p) => sum(p.writes) / seconds), points.map((p) => sum(p.reads) / seconds)]);
   const percentiles = [points.map((p) => p.commit), points.map((p) => p.readWait)];
   latency.setData([times, ...percentiles.flatMap((all) => [all.map((l) => l?.p99 ?? null), all.map((l) => l?.p50 ?? null)])]);
-  show("missing", missing ? `The charts lack the current load of ${missing.join(", ")}.` : "");
+  show("missing", missing ? `The charts may lack the load of ${missing.join(", ")}.` : "");
 }

@@ -6,7 +6,7 @@ import { axis, timePlot, timesOf } from "./plot.js";
 
 /** Red, green and blue, from idle to busiest. */
 const RAMP = [[18, 33, 58], [37, 84, 170], [44, 170, 176], [250, 214, 90], [255, 250, 230]];
-/** A shard gets a label and a line if it has this fraction of the key groups. */
+/** A shard gets a label if it has this fraction of the key groups. */
 const LABELLED_FRACTION = 1 / 20;
 
 const kind = /** @type {HTMLSelectElement} */ (byId("heat-kind"));
@@ -25,10 +25,10 @@ const plot = timePlot("heat", {
   scales: { y: { dir: -1, range: () => [0, heat.keyGroups] } },
   axes: [
     axis({ size: 56, incrs: Array.from({ length: 16 }, (_, i) => 2 ** i) }),
-    axis({ side: 1, scale: "y", size: 40, splits: () => labelled().map((s) => (s.lo + s.hi) / 2), values: () => labelled().map((s) => s.name) }),
+    axis({ side: 1, scale: "y", size: 44, gap: 11, splits: () => labelled().map((s) => (s.lo + s.hi) / 2), values: () => labelled().map((s) => s.name) }),
   ],
   series: [{ paths: () => null, points: { show: false } }],
-  hooks: { draw: [draw, showReadout], setCursor: [showReadout] },
+  hooks: { draw: [draw, drawShards, showReadout], setCursor: [showReadout] },
 });
 byId("heat-ramp").style.background = `linear-gradient(to right, ${RAMP.map((c) => `rgb(${c})`)})`;
 
@@ -86,9 +86,18 @@ function draw(u) {
     ctx.imageSmoothingEnabled = false;
     ctx.drawImage(image, left, bbox.top, bbox.left + bbox.width - left, bottom - bbox.top);
   }
-  ctx.fillStyle = "#ffffff70";
-  for (const edge of new Set(labelled().flatMap((s) => [s.lo, s.hi]))) {
-    if (edge > 0) ctx.fillRect(bbox.left, Math.round(u.valToPos(edge, "y", true)), bbox.width, 1);
+  ctx.restore();
+}
+
+/** Marks each shard's range beside the map, where it cannot be taken for load. @param {uPlot} u */
+function drawShards(u) {
+  const { ctx, bbox } = u;
+  const pixel = uPlot.pxRatio;
+  ctx.save();
+  ctx.fillStyle = "#8fa3bf";
+  for (const shard of labelled()) {
+    const [top, bottom] = [shard.lo, shard.hi].map((group) => u.valToPos(group, "y", true));
+    ctx.fillRect(bbox.left + bbox.width + 3 * pixel, top + 2 * pixel, 3 * pixel, bottom - top - 4 * pixel);
   }
   ctx.restore();
 }
@@ -106,7 +115,8 @@ function showReadout(u) {
   const totals = (heat.rates[0] ?? []).map((_, i) => sum(heat.rates.map((rates) => rates[i])));
   const most = Math.max(0, ...totals);
   const share = Math.round((100 * most) / sum(totals));
-  show("heat-readout", most > 0 ? `Busiest: ${nameOf(totals.indexOf(most))}, ${share} % of the load` : "No load in this period");
+  show("heat-readout", most > 0 ? `Busiest: ${nameOf(totals.indexOf(most))}, ${share} % of the load` : "");
+  u.over.classList.toggle("idle", most === 0);
 }
 
 /** @param {number} bin */

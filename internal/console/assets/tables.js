@@ -14,12 +14,12 @@ export function showStates({ states = [], groups = [] }) {
     el("bdi", el("b", s.name)),
     (STATE_KINDS[s.kind] ?? s.kind) + (s.function ? ` (${s.function})` : ""),
     el("div", bytes(s.bytes), s.keyspace && s.shards < shards ? el("small", `in ${s.shards} of ${shards} shards`) : ""),
-    s.memtableBytes ? bytes(s.memtableBytes) : NONE,
+    s.bufferedBytes ? bytes(s.bufferedBytes) : NONE,
     s.ttlMs ? duration(s.ttlMs) + (s.eventTime ? ", event time" : "") : NONE,
     accelerations(s),
   ]);
-  const headings = ["Keyspace", "State", "Kind", "Stored", "Memtables", "TTL", "Accelerations"];
-  show("states", table(headings, rows, "No states yet. Try ", el("code", "keelctl state declare shop stock --kind map")));
+  const headings = ["Keyspace", "State", "Kind", "Stored", "Write buffers", "TTL", "Accelerations"];
+  show("states", table(headings, rows, "No states yet. Try ", el("code", "keelctl state declare demo notes --kind value")));
 }
 
 /** @param {State} state */
@@ -47,8 +47,7 @@ export function showCheckpoints({ checkpoints = [] }) {
     status(c),
     time(c.startedMs),
     c.endedMs ? duration(Math.max(0, c.endedMs - c.startedMs)) : NONE,
-    bytes(c.newBytes),
-    bytes(c.reusedBytes),
+    ...[c.newBytes, c.reusedBytes].map((n) => (c.phase === "completed" ? bytes(n) : NONE)),
     bar(c.newBytes / largest, c.reusedBytes / largest),
   ]);
   const headings = ["#", "Status", "Started", "Took", "New", "Reused", ""];
