@@ -67,7 +67,7 @@ runtests := $(GO) run ./internal/ci/runtests
 jepsen_run = bin/keelstate-jepsen run $(if $(SEED),--seed $(SEED)) --revision "$$(git describe --always --dirty --abbrev=12)"
 
 .PHONY: help deps tools build node keelctl flights harness jepsen soak rocksdb-release check test test-long unit race stress chaos mutants \
-  meta crash rescale compat compat-short fuzz bench bench-peers demo up down status lint golangci proto proto-check fmt vet clean
+  meta crash rescale compat compat-short fuzz bench bench-engine bench-peers demo up down status lint golangci proto proto-check fmt vet clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-16s %s\n", $$1, $$2}' $(firstword $(MAKEFILE_LIST))
@@ -165,6 +165,9 @@ mutants: deps ## plant bugs and see who finds them: ARGS= (jepsen/mutants/RESULT
 
 bench: deps ## run the benchmarks of docs/benchmarks.md
 	@$(rocksdb_env) ROCKSDB_BUILD=$(rocksdb) scripts/bench.sh $(ARGS)
+
+bench-engine: deps ## Nexmark queries on one store, against Flink's default RocksDB options
+	@$(rocksdb_env) $(GO) run ./bench/nexmark $(ARGS)
 
 bench-peers: node keelctl ## compare with etcd and NATS on three nodes each
 	@cd bench/peers && CGO_ENABLED=0 $(GO) build -o ../../.bench/peers/ . tool

@@ -74,7 +74,7 @@ func compare(ctx context.Context, count int, each time.Duration) error {
 		}
 		fmt.Println()
 	}
-	return nil
+	return os.WriteFile(".bench/peers.svg", plot(all), 0o644)
 }
 
 func median(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }

@@ -61,6 +61,9 @@ type Options struct {
 	// is folded at the write, so that reading a hot key stays cheap. Default 64
 	// (DESIGN.md has the figures); -1 is no bound.
 	MaxSuccessiveMerges int
+	// FlinkDefaults uses the buffers, files, tables and compression of Flink's default
+	// configuration. It is a baseline for benchmarks.
+	FlinkDefaults bool
 }
 
 // EnsureDefaults fills what is zero.
@@ -73,6 +76,9 @@ func (o *Options) EnsureDefaults() {
 	}
 	if o.FamilyBufferBytes == 0 {
 		o.FamilyBufferBytes = 8 << 20
+		if o.FlinkDefaults {
+			o.FamilyBufferBytes = 64 << 20
+		}
 	}
 	if o.MaxOpenFiles == 0 {
 		o.MaxOpenFiles = 256

@@ -85,17 +85,23 @@ func (d *Driver) familyOptions(use engine.Use, bufferBytes uint64) *grocksdb.Opt
 	o := grocksdb.NewDefaultOptions()
 	o.SetWriteBufferSize(bufferBytes)
 	o.SetArenaBlockSize(min(bufferBytes/8, 128<<10))
-	o.SetMaxWriteBufferNumber(3)
 	o.SetMaxSuccessiveMerges(uint(max(d.options.MaxSuccessiveMerges, 0)))
+	table := grocksdb.NewDefaultBlockBasedTableOptions()
+	defer table.Destroy()
+	table.SetCacheIndexAndFilterBlocks(true)
+	table.SetCacheIndexAndFilterBlocksWithHighPriority(true)
+	if d.options.FlinkDefaults { // the rest are RocksDB's own: two buffers and 4 KiB blocks
+		o.SetCompression(grocksdb.SnappyCompression)
+		table.SetPinL0FilterAndIndexBlocksInCache(true)
+		o.SetBlockBasedTableFactory(table)
+		return o
+	}
+	o.SetMaxWriteBufferNumber(3)
 	o.SetTargetFileSizeBase(targetFileBytes)
 	o.SetMaxBytesForLevelBase(64 << 20)
 	o.SetLevelCompactionDynamicLevelBytes(true)
 	o.SetCompressionPerLevel(compression(o.GetNumLevels()))
 
-	table := grocksdb.NewDefaultBlockBasedTableOptions()
-	defer table.Destroy()
-	table.SetCacheIndexAndFilterBlocks(true)
-	table.SetCacheIndexAndFilterBlocksWithHighPriority(true)
 	table.SetPinTopLevelIndexAndFilter(true)
 	table.SetIndexType(grocksdb.KTwoLevelIndexSearchIndexType)
 	table.SetPartitionFilters(true)
