@@ -8,6 +8,8 @@
 #   baseline writes and reads against the first release; only when named
 #   flights  the first release's flights job on its nodes and on this build's; only when
 #            named. FLIGHTS_ROWS (3000000) rows, repeating FLIGHTS_CSV (the example's file)
+#   shards   the flights job and idle CPU with 4 and 128 shards; only when named
+#   memory   peak memory with ten times MEMORY_MIB (256) of state; only when named
 #   ttl      writes with and without a TTL on three nodes
 #   ttldisk  disk use of one store after 10 million writes with a TTL
 #   broadcast  time until a broadcast write reaches all nodes and 1,000 watchers
@@ -32,6 +34,7 @@
 # profiles.
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
+. scripts/bench-scale.sh
 
 shards=${SHARDS:-4}
 clients=${CLIENTS:-1,64,256}
@@ -208,14 +211,20 @@ run_baseline() {
         END { for (run in now) print run, 100 * now[run] / was[run], "%" }' .bench/baseline.txt | sort | medians % baseline
 }
 
+# repeat_flights ROWS writes .bench/flights.csv.
+repeat_flights() {
+    local rows=$1
+    [[ $rows =~ ^[1-9][0-9]*$ ]] || fail "FLIGHTS_ROWS must be a positive number, not '$rows'"
+    awk -v rows="$rows" 'NR == 1 { print; next } { line[n++] = $0 } END { for (i = 0; i < rows; i++) print line[i % n] }' \
+        "${FLIGHTS_CSV:-examples/flights/testdata/flights-20k.csv}" >.bench/flights.csv
+}
+
 # run_flights alternates between new clusters of both builds, and compares their reports.
 run_flights() {
     [ "$linked" = debian ] || fail "the first release is built with Debian's RocksDB; add ROCKSDB=debian"
     local rows=${FLIGHTS_ROWS:-3000000} round tree node_binary rate order=(.deps/baseline .)
-    [[ $rows =~ ^[1-9][0-9]*$ ]] || fail "FLIGHTS_ROWS must be a positive number, not '$rows'"
+    repeat_flights "$rows"
     build/baseline.sh
-    awk -v rows="$rows" 'NR == 1 { print; next } { line[n++] = $0 } END { for (i = 0; i < rows; i++) print line[i % n] }' \
-        "${FLIGHTS_CSV:-examples/flights/testdata/flights-20k.csv}" >.bench/flights.csv
     part flights "rows per second of this build divided by those of the first release, $rows rows, $shards shards, $rounds rounds"
     rm -f .bench/flights.txt .bench/flights-first.csv
     for round in $(seq "$rounds"); do
@@ -314,7 +323,7 @@ run_checkpoints() {
 parts=("$@")
 [ "${#parts[@]}" -gt 0 ] || parts=(engine log writes reads ttl ttldisk broadcast resume restart checkpoints)
 for p in "${parts[@]}"; do
-    case $p in engine | log | writes | reads | baseline | flights | ttl | ttldisk | broadcast | console | resume | restart | checkpoints | checkpoint | modes | rollback | restore | catchup | rescale) ;; *) usage ;; esac
+    case $p in engine | log | writes | reads | baseline | flights | shards | memory | ttl | ttldisk | broadcast | console | resume | restart | checkpoints | checkpoint | modes | rollback | restore | catchup | rescale) ;; *) usage ;; esac
 done
 
 needs_nodes=""
