@@ -9,6 +9,7 @@ CONSISTENCY_LINEARIZABLE: Consistency
 DESCRIPTOR: _descriptor.FileDescriptor
 MUTATION_OP_ADD: MutationOp
 MUTATION_OP_CLEAR: MutationOp
+MUTATION_OP_JOIN: MutationOp
 MUTATION_OP_LIST_ADD: MutationOp
 MUTATION_OP_LIST_UPDATE: MutationOp
 MUTATION_OP_MAP_PUT: MutationOp
@@ -52,6 +53,38 @@ class Answer(_message.Message):
     version: int
     def __init__(self, found: bool = ..., null: bool = ..., value: _Optional[bytes] = ..., version: _Optional[int] = ..., elements: _Optional[_Iterable[bytes]] = ..., entries: _Optional[_Iterable[_Union[MapEntry, _Mapping]]] = ..., next: _Optional[bytes] = ..., error: _Optional[_Union[_common_pb2.ErrorDetail, _Mapping]] = ..., event_time_ms: _Optional[int] = ...) -> None: ...
 
+class JoinPage(_message.Message):
+    __slots__ = ["more", "rows"]
+    MORE_FIELD_NUMBER: _ClassVar[int]
+    ROWS_FIELD_NUMBER: _ClassVar[int]
+    more: bool
+    rows: _containers.RepeatedCompositeFieldContainer[JoinRow]
+    def __init__(self, rows: _Optional[_Iterable[_Union[JoinRow, _Mapping]]] = ..., more: bool = ...) -> None: ...
+
+class JoinRecord(_message.Message):
+    __slots__ = ["event_time_ms", "outer", "retract", "right", "value"]
+    EVENT_TIME_MS_FIELD_NUMBER: _ClassVar[int]
+    OUTER_FIELD_NUMBER: _ClassVar[int]
+    RETRACT_FIELD_NUMBER: _ClassVar[int]
+    RIGHT_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    event_time_ms: int
+    outer: bool
+    retract: bool
+    right: bool
+    value: bytes
+    def __init__(self, value: _Optional[bytes] = ..., right: bool = ..., retract: bool = ..., outer: bool = ..., event_time_ms: _Optional[int] = ...) -> None: ...
+
+class JoinRow(_message.Message):
+    __slots__ = ["left", "retract", "right"]
+    LEFT_FIELD_NUMBER: _ClassVar[int]
+    RETRACT_FIELD_NUMBER: _ClassVar[int]
+    RIGHT_FIELD_NUMBER: _ClassVar[int]
+    left: bytes
+    retract: bool
+    right: bytes
+    def __init__(self, left: _Optional[bytes] = ..., right: _Optional[bytes] = ..., retract: bool = ...) -> None: ...
+
 class MapEntry(_message.Message):
     __slots__ = ["null", "user_key", "value", "version"]
     NULL_FIELD_NUMBER: _ClassVar[int]
@@ -65,7 +98,7 @@ class MapEntry(_message.Message):
     def __init__(self, user_key: _Optional[bytes] = ..., null: bool = ..., value: _Optional[bytes] = ..., version: _Optional[int] = ...) -> None: ...
 
 class Mutation(_message.Message):
-    __slots__ = ["elements", "entries", "event_time_ms", "key", "namespace", "null_elements", "op", "ordinal", "sources", "state", "value"]
+    __slots__ = ["elements", "entries", "event_time_ms", "key", "namespace", "null_elements", "op", "ordinal", "records", "sources", "state", "value"]
     ELEMENTS_FIELD_NUMBER: _ClassVar[int]
     ENTRIES_FIELD_NUMBER: _ClassVar[int]
     EVENT_TIME_MS_FIELD_NUMBER: _ClassVar[int]
@@ -74,6 +107,7 @@ class Mutation(_message.Message):
     NULL_ELEMENTS_FIELD_NUMBER: _ClassVar[int]
     OP_FIELD_NUMBER: _ClassVar[int]
     ORDINAL_FIELD_NUMBER: _ClassVar[int]
+    RECORDS_FIELD_NUMBER: _ClassVar[int]
     SOURCES_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
@@ -85,10 +119,11 @@ class Mutation(_message.Message):
     null_elements: _containers.RepeatedScalarFieldContainer[int]
     op: MutationOp
     ordinal: int
+    records: _containers.RepeatedCompositeFieldContainer[JoinRecord]
     sources: _containers.RepeatedCompositeFieldContainer[NamespaceRef]
     state: int
     value: bytes
-    def __init__(self, ordinal: _Optional[int] = ..., state: _Optional[int] = ..., op: _Optional[_Union[MutationOp, str]] = ..., key: _Optional[bytes] = ..., namespace: _Optional[_Union[Namespace, _Mapping]] = ..., value: _Optional[bytes] = ..., elements: _Optional[_Iterable[bytes]] = ..., entries: _Optional[_Iterable[_Union[MapEntry, _Mapping]]] = ..., sources: _Optional[_Iterable[_Union[NamespaceRef, _Mapping]]] = ..., null_elements: _Optional[_Iterable[int]] = ..., event_time_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, ordinal: _Optional[int] = ..., state: _Optional[int] = ..., op: _Optional[_Union[MutationOp, str]] = ..., key: _Optional[bytes] = ..., namespace: _Optional[_Union[Namespace, _Mapping]] = ..., value: _Optional[bytes] = ..., elements: _Optional[_Iterable[bytes]] = ..., entries: _Optional[_Iterable[_Union[MapEntry, _Mapping]]] = ..., sources: _Optional[_Iterable[_Union[NamespaceRef, _Mapping]]] = ..., null_elements: _Optional[_Iterable[int]] = ..., event_time_ms: _Optional[int] = ..., records: _Optional[_Iterable[_Union[JoinRecord, _Mapping]]] = ...) -> None: ...
 
 class Namespace(_message.Message):
     __slots__ = ["value"]
