@@ -152,7 +152,7 @@ func mayImport() map[string][]string {
 		"cmd/keelctl":                  {"internal", "cmd/keelctl", "client", "api", "keygroup"},
 		"examples":                     {"internal/base", "internal/buildinfo", "internal/csvio", "examples", "client", "api", "keygroup"},
 		"jepsen":                       {"internal/base", "internal/harness/procs", "jepsen", "client", "api/apierr", "keygroup"},
-		"jepsen/wire":                  {"internal/base", "api", "keygroup"},
+		"jepsen/wire":                  {"internal/base", "internal/tuning", "api", "keygroup"},
 		"cmd/keelstate-jepsen":         {"internal/base", "internal/buildinfo", "internal/cliout", "jepsen", "client", "cmd/keelstate-jepsen"},
 		"internal/nonkeyed":            {"internal/base", "internal/nonkeyed", "broadcast", "keygroup"},
 		"internal/accel":               {"internal/base", "internal/tuning", "engine"},

@@ -18,6 +18,7 @@ import (
 	"github.com/keelstate/keelstate/jepsen/history"
 	"github.com/keelstate/keelstate/jepsen/nemesis"
 	"github.com/keelstate/keelstate/jepsen/report"
+	"github.com/keelstate/keelstate/jepsen/wire"
 	"github.com/keelstate/keelstate/jepsen/workload"
 )
 
@@ -162,7 +163,7 @@ func (e *episode) prepare(ctx context.Context) (err error) {
 		e.stores = append(e.stores, s)
 	}
 	for n, name := range e.Workloads {
-		w, _ := workload.New(name, workload.Config{Prefix: fmt.Sprintf("e%d", e.Number), Seed: e.Seed + uint64(n), Rate: e.Rate, Keys: e.Keys, Batch: e.Batch, Served: &e.served, Wrote: &e.wrote})
+		w, _ := workload.New(name, workload.Config{Prefix: fmt.Sprintf("e%d", e.Number), Seed: e.Seed + uint64(n), Rate: e.Rate, Keys: e.Keys, Batch: e.Batch, AnyReplica: true, Served: &e.served, Wrote: &e.wrote})
 		// Each workload begins with another client, so that all are used alike.
 		if err := w.Setup(ctx, append(append([]workload.Client(nil), e.stores[n%len(e.stores):]...), e.stores[:n%len(e.stores)]...), e.rec); err != nil {
 			return fmt.Errorf("workload %s: %w", name, err)
@@ -193,6 +194,8 @@ func (e *episode) hurt(ctx context.Context) []check.Result {
 	e.BeginNs = e.now()
 	var wg sync.WaitGroup
 	wg.Go(func() { workload.Drive(working, e.workloads, e.Workers) })
+	var retuneErr error
+	wg.Go(func() { _, retuneErr = wire.Retune(working, e.fleet.Endpoints(), workload.Keyspace, e.Seed) })
 	faults := e.faults
 	if e.watch != nil {
 		faults = e.watch.all(faults)
@@ -214,6 +217,7 @@ func (e *episode) hurt(ctx context.Context) []check.Result {
 		err = errors.Join(err, e.fleet.Store.Err())
 	}
 	wg.Wait()
+	err = errors.Join(err, retuneErr)
 	if s != nil {
 		e.count(s.Records())
 	}

@@ -91,7 +91,7 @@ func (w *worker) readAll(ctx context.Context, ops []recorded) {
 
 // together records operations around one call, which says for each how it ended.
 func (w *worker) together(ctx context.Context, ops []recorded, write bool, f func(ctx context.Context) []history.Done) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), w.cfg.Timeout) // JW4
+	ctx, cancel := w.callContext(ctx)
 	defer cancel()
 	calls, began := make([]history.Call, len(ops)), w.rec.Now()
 	for i := range ops {

@@ -34,6 +34,8 @@ type Config struct {
 	// every second call while calls are answered; after one that was not, single
 	// operations follow, so that few are unknown (JW6).
 	Batch int
+	// AnyReplica makes one worker of three read linearizably from any replica.
+	AnyReplica bool
 	// Served, if not nil, is set to the recorder's time whenever an operation
 	// succeeds. Wrote, if not nil, is when the newest of those that change something
 	// began that have succeeded.
@@ -152,7 +154,16 @@ type worker struct {
 	// processes are those of the operations of a batch.
 	processes []int64
 	// answered says that the last call succeeded.
-	answered bool
+	answered   bool
+	anyReplica bool
+}
+
+// callContext outlives the run (JW4).
+func (w *worker) callContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	if w.anyReplica {
+		ctx = keel.ReadFromAnyReplica(ctx)
+	}
+	return context.WithTimeout(context.WithoutCancel(ctx), w.cfg.Timeout)
 }
 
 func (d *driver) worker(n int) *worker {
@@ -166,6 +177,7 @@ func (d *driver) worker(n int) *worker {
 // Where all is nil there are no batches.
 func (d *driver) loop(ctx context.Context, n int, one func(w *worker), all func(w *worker, size int)) {
 	w := d.worker(n)
+	w.anyReplica = d.cfg.AnyReplica && n%3 == 1
 	if all == nil || d.cfg.Batch < 2 || w.client.Batches == nil {
 		for d.pace.wait(ctx, 1) {
 			one(w)
@@ -194,7 +206,7 @@ const aloneShare = 5
 func (w *worker) do(ctx context.Context, op history.Op, write bool, f func(ctx context.Context) ([]int64, error)) history.Outcome {
 	op.Process, op.Workload = w.process, w.name
 	// JW4: the end of the run does not make the last operations unknown.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), w.cfg.Timeout)
+	ctx, cancel := w.callContext(ctx)
 	defer cancel()
 	began, call := w.rec.Now(), w.rec.Invoke(op)
 	result, err := f(ctx)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -100,4 +101,42 @@ func TestReadsThatShareAMessageGetTheirOwnAnswers(t *testing.T) {
 		})
 	}
 	wg.Wait()
+}
+
+// B04: one writer raises eight counters in turn. Each read must show every write that an
+// earlier read of any client has implied.
+func TestCase_B04_ReplicaReadsNeverContradictEachOther(t *testing.T) {
+	const counters, writes = 8, 160
+	c := cluster.New(t, cluster.Options{Shards: 4})
+	open := func() *keel.Reducing[int64] {
+		sum, err := keel.DeclareReducing(t.Context(), c.Client().Keyspace("b04", keel.Int64.Type()), "sum", "sum", keel.Int64)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return sum
+	}
+	var implied atomic.Int64 // the number of writes known to have happened
+	var readers sync.WaitGroup
+	defer readers.Wait()
+	writer := open()
+	for range 4 {
+		sum := open()
+		readers.Go(func() {
+			for key := int64(0); implied.Load() < writes && !t.Failed(); key = (key + counters - 1) % counters {
+				least := (implied.Load() + counters - 1 - key) / counters
+				n, _, err := sum.Get(keel.ReadFromAnyReplica(t.Context()), key)
+				if err != nil || n < least {
+					t.Errorf("counter %d is %d, and was seen to be at least %d: %v", key, n, least, err)
+				}
+				if known, shown := implied.Load(), (n-1)*counters+key+1; shown > known {
+					implied.CompareAndSwap(known, shown)
+				}
+			}
+		})
+	}
+	for i := range writes {
+		if _, err := writer.Add(t.Context(), i%counters, 1); err != nil {
+			t.Fatal(err)
+		}
+	}
 }

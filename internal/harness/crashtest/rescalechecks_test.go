@@ -10,11 +10,13 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	pb "github.com/keelstate/keelstate/api/keelstatepb"
 	"github.com/keelstate/keelstate/jepsen/check"
 	"github.com/keelstate/keelstate/jepsen/history"
+	"github.com/keelstate/keelstate/jepsen/wire"
 	"github.com/keelstate/keelstate/jepsen/workload"
 )
 
@@ -22,7 +24,7 @@ import (
 // replicas and the files, and returns the writes that failed, by error code.
 func (c *rescaler) underWorkloads(cfg workload.Config, do func()) (failed map[string]int) {
 	t := c.t
-	cfg.Seed, cfg.Batch = c.r.Uint64(), 6
+	cfg.Seed, cfg.Batch, cfg.AnyReplica = c.r.Uint64(), 6, true
 	ttl, _ := workload.New(workload.TTL, cfg)
 	all := append(workload.Catalogue(cfg), ttl)
 	rec, err := history.NewRecorder(nil, history.Header{}, history.Options{})
@@ -37,9 +39,16 @@ func (c *rescaler) underWorkloads(cfg workload.Config, do func()) (failed map[st
 	}
 	func() {
 		ctx, stop := context.WithCancel(t.Context())
-		stopped := make(chan struct{})
-		go func() { workload.Drive(ctx, all, 3); close(stopped) }()
-		defer func() { stop(); <-stopped }()
+		var running sync.WaitGroup
+		running.Go(func() { workload.Drive(ctx, all, 3) })
+		endpoints := c.endpoints
+		running.Go(func() {
+			changed, err := wire.Retune(ctx, endpoints, workload.Keyspace, cfg.Seed)
+			if t.Logf("%d switches set", changed); err != nil {
+				t.Error(err)
+			}
+		})
+		defer func() { stop(); running.Wait() }()
 		do()
 	}()
 	c.healthy()
