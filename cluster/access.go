@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/keelstate/keelstate/engine"
+	"github.com/keelstate/keelstate/engine/state"
 	"github.com/keelstate/keelstate/internal/base"
 )
 
@@ -23,6 +24,13 @@ func (n *Node) KeyspaceOf(ctx context.Context, id uint32, seen base.Revision) (s
 		return "", undeclared(engine.FamilyID(id))
 	}
 	return d.Keyspace, nil
+}
+
+// ConfirmDeclaration is Declare for a caller that may only read. It fails with
+// base.ErrPermission where Declare would create or change the state.
+func (n *Node) ConfirmDeclaration(ctx context.Context, d state.Declaration) (state.Declaration, base.Revision, error) {
+	got, _, rev, err := n.declare(ctx, d, false)
+	return got, rev, err
 }
 
 // OpenOwnedSession is OpenSession with an id that belongs to owner.

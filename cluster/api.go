@@ -206,6 +206,10 @@ func (n *Node) WatchTopology(ctx context.Context, fn func(*Topology) error) erro
 
 // Declare declares a state, idempotently when equal, or changes its TTL or schema.
 func (n *Node) Declare(ctx context.Context, d state.Declaration) (got state.Declaration, created bool, rev base.Revision, err error) {
+	return n.declare(ctx, d, true)
+}
+
+func (n *Node) declare(ctx context.Context, d state.Declaration, mayChange bool) (got state.Declaration, created bool, rev base.Revision, err error) {
 	s, err := n.founded()
 	if err != nil {
 		return got, false, 0, err
@@ -231,6 +235,9 @@ func (n *Node) Declare(ctx context.Context, d state.Declaration) (got state.Decl
 	var decl *meta.Declaration
 	rev, err = s.Update(ctx, func(v *meta.View) (txn broadcast.Txn, err error) {
 		txn, decl, created, err = meta.DeclareTxn(v, want, nil)
+		if err == nil && !mayChange && !meta.Empty(txn) {
+			return broadcast.Txn{}, base.ErrPermission
+		}
 		return txn, err
 	})
 	if err == nil && decl.TTL.Version > 1 && d.TTL != (state.TTL{}) {

@@ -10,6 +10,7 @@
 #            named. FLIGHTS_ROWS (3000000) rows, repeating FLIGHTS_CSV (the example's file)
 #   shards   the flights job and idle CPU with 4 and 128 shards; only when named
 #   memory   peak memory with ten times MEMORY_MIB (256) of state; only when named
+#   tls      TLS with a per-keyspace role against plaintext; only when named
 #   ttl      writes with and without a TTL on three nodes
 #   ttldisk  disk use of one store after 10 million writes with a TTL
 #   broadcast  time until a broadcast write reaches all nodes and 1,000 watchers
@@ -207,8 +208,13 @@ run_baseline() {
         order=("${order[1]}" "${order[0]}")
     done
     cluster_is_up=""
-    awk '{ run = "Benchmark/" $3 "/clients=" $4 " " $1; if ($2 == ".") now[run] = $5; else was[run] = $5 }
-        END { for (run in now) print run, 100 * now[run] / was[run], "%" }' .bench/baseline.txt | sort | medians % baseline
+    load_ratios baseline .
+}
+
+# load_ratios PART SIDE prints the rates of one side as a percentage of the other's.
+load_ratios() {
+    awk -v side="$2" '{ run = "Benchmark/" $3 "/clients=" $4 " " $1; if ($2 == side) now[run] = $5; else was[run] = $5 }
+        END { for (run in now) print run, 100 * now[run] / was[run], "%" }' ".bench/$1.txt" | sort | medians % "$1"
 }
 
 # repeat_flights ROWS writes .bench/flights.csv.
@@ -252,6 +258,32 @@ node_cpu_seconds() {
     local i
     for i in 1 2 3; do cat "/proc/$(node_pid "$i")/stat"; done |
         awk -v hz="$(getconf CLK_TCK)" '{ ticks += $14 + $15 } END { printf "%.1f", ticks / hz }'
+}
+
+# run_tls alternates between new clusters with and without TLS.
+run_tls() {
+    local round mode i node_certs order=(plaintext tls)
+    local -x KEELSTATE_CERTS_DIR
+    part tls "calls per second with TLS and roles divided by those in plaintext, ${ROUNDS:-3} rounds"
+    rm -rf .bench/certs .bench/tls.txt
+    for i in init "node n1" "node n2" "node n3" "client root --admin" "client load --write bench"; do
+        # shellcheck disable=SC2086
+        ctl certs $i --certs-dir .bench/certs --quiet >/dev/null
+    done
+    for round in $(seq "${ROUNDS:-3}"); do
+        for mode in "${order[@]}"; do
+            node_certs="" cluster_is_up=""
+            [ "$mode" = plaintext ] || node_certs=.bench/certs
+            KEELSTATE_CERTS_DIR=${node_certs:+$node_certs/root}
+            fresh
+            KEELSTATE_CERTS_DIR=${node_certs:+$node_certs/load}
+            bounded .bench/ksbench load --endpoints "$endpoints" --pids "$(pids)" --modes client --works write,batch,read \
+                --clients "${CLIENTS:-64}" --time "${SECONDS_EACH:-2}s" --warmup 300ms | sed -n "s|^client|$round $mode|p" | tee -a .bench/tls.txt
+        done
+        order=("${order[1]}" "${order[0]}")
+    done
+    cluster_is_up=""
+    load_ratios tls tls
 }
 
 run_ttl() {
@@ -323,7 +355,7 @@ run_checkpoints() {
 parts=("$@")
 [ "${#parts[@]}" -gt 0 ] || parts=(engine log writes reads ttl ttldisk broadcast resume restart checkpoints)
 for p in "${parts[@]}"; do
-    case $p in engine | log | writes | reads | baseline | flights | shards | memory | ttl | ttldisk | broadcast | console | resume | restart | checkpoints | checkpoint | modes | rollback | restore | catchup | rescale) ;; *) usage ;; esac
+    case $p in engine | log | writes | reads | baseline | flights | shards | memory | tls | ttl | ttldisk | broadcast | console | resume | restart | checkpoints | checkpoint | modes | rollback | restore | catchup | rescale) ;; *) usage ;; esac
 done
 
 needs_nodes=""

@@ -4,11 +4,13 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/tap"
 
 	"github.com/keelstate/keelstate/internal/audit"
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/certs"
 )
 
 // caller is who makes a call on a server with TLS.
@@ -125,4 +127,14 @@ func (s authorizedStream) RecvMsg(m any) error {
 		return err
 	}
 	return s.caller.receive(m)
+}
+
+func expiryGauge(store *certs.Store) prometheus.Collector {
+	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "keelstate_certificate_expiry_timestamp_seconds",
+		Help: "When the node's certificate or its CA expires, in Unix time; 0 without TLS."}, func() float64 {
+		if store == nil {
+			return 0
+		}
+		return float64(store.Expires().Unix())
+	})
 }

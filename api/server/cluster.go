@@ -73,7 +73,7 @@ func (v *clusterService) DeclareState(ctx context.Context, r *keelstatepb.Declar
 	if err != nil {
 		return nil, err
 	}
-	got, created, rev, err := v.s.backend.Declare(ctx, d)
+	got, created, rev, err := v.s.declare(ctx, d)
 	if err != nil {
 		return nil, err
 	}

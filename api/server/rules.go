@@ -36,7 +36,7 @@ var rules = map[string]rule{
 	"/keelstate.v1.Cluster/GetTopology":      readers | nodes,
 	"/keelstate.v1.Cluster/WatchTopology":    readers | nodes,
 	"/keelstate.v1.Cluster/ListStates":       readers,
-	"/keelstate.v1.Cluster/DeclareState":     writers | audited,
+	"/keelstate.v1.Cluster/DeclareState":     readers | audited,
 	"/keelstate.v1.Cluster/DropState":        writers | audited,
 	"/keelstate.v1.Cluster/OpenSession":      writers,
 	"/keelstate.v1.Cluster/KeepAliveSession": writers,

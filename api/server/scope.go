@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/keelstate/keelstate/api/keelstatepb"
 	"github.com/keelstate/keelstate/cluster"
+	"github.com/keelstate/keelstate/engine/state"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/raftfsm"
 )
@@ -16,6 +18,7 @@ import (
 // scopedBackend is what a Backend also implements to be served with TLS.
 type scopedBackend interface {
 	KeyspaceOf(ctx context.Context, id uint32, seen base.Revision) (string, error)
+	ConfirmDeclaration(ctx context.Context, d state.Declaration) (state.Declaration, base.Revision, error)
 	OpenOwnedSession(ctx context.Context, lease time.Duration, owner base.SessionOwner) (base.SessionID, base.Revision, time.Duration, error)
 }
 
@@ -56,7 +59,10 @@ func (c *caller) checkScope(request any) error {
 	case *keelstatepb.CloseSessionRequest:
 		return c.checkSession(r.GetId())
 	case *keelstatepb.DeclareStateRequest:
-		return c.checkKeyspace(r.GetDeclaration().GetKeyspace(), c.rule)
+		if keyspace := r.GetDeclaration().GetKeyspace(); !c.Identity.CanRead(keyspace) {
+			return c.checkKeyspace(keyspace, writers)
+		}
+		return nil // declare checks whether anything would change
 	case interface{ GetKeyspace() string }:
 		return c.checkKeyspace(r.GetKeyspace(), c.rule)
 	case interface{ GetParticipant() string }:
@@ -162,6 +168,19 @@ func (s *Server) authorizeRouted(ctx context.Context, seen base.Revision, keys [
 		}
 	}
 	return nil
+}
+
+// declare lets a reader repeat an existing declaration, as programs do to open a state.
+func (s *Server) declare(ctx context.Context, d state.Declaration) (state.Declaration, bool, base.Revision, error) {
+	c := callerOf(ctx)
+	if !c.scoped() || c.Identity.CanWrite(d.Keyspace) {
+		return s.backend.Declare(ctx, d)
+	}
+	got, rev, err := s.backend.(scopedBackend).ConfirmDeclaration(ctx, d)
+	if errors.Is(err, base.ErrPermission) {
+		err = c.deny(fmt.Sprintf("create or change a state in keyspace %q", d.Keyspace), writers.flag())
+	}
+	return got, false, rev, err
 }
 
 func (s *Server) openSession(ctx context.Context, lease time.Duration) (base.SessionID, base.Revision, time.Duration, error) {

@@ -140,6 +140,9 @@ func New(b Backend, o Options) (*Server, error) {
 		return nil, base.Invalid("Certs", "this backend does not support roles")
 	}
 	m, err := newMetrics(o.Registerer)
+	if err == nil && o.Registerer != nil {
+		err = o.Registerer.Register(expiryGauge(o.Certs))
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -49,7 +49,7 @@ func (c *common) open(ctx context.Context, opts ...keel.Option) (*keel.Client, e
 		log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug}))
 		opts = append(opts, keel.WithLogger(log))
 	}
-	client, err := keel.Open(ctx, strings.Split(c.endpoints, ","), opts...)
+	client, err := keel.Open(ctx, strings.Split(c.endpoints, ","), append(opts, keel.WithCertsDir(os.Getenv("KEELSTATE_CERTS_DIR")))...)
 	if err != nil {
 		return nil, err
 	}

@@ -110,6 +110,9 @@ func Start(o Options) (*Gossip, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := bindLimited(conf, o.Logger); err != nil {
+		return nil, err
+	}
 	if g.list, err = memberlist.Create(conf); err != nil {
 		return nil, fmt.Errorf("starting gossip on %s: %w", o.BindAddr, err)
 	}

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"strings"
@@ -8,7 +9,50 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/certs"
 )
+
+// WithTLS secures a network. A transport on it also compares each
+// peer's certificate with the node id that it claims.
+func WithTLS(plain Network, store *certs.Store) Network { return tlsNetwork{plain, store} }
+
+type tlsNetwork struct {
+	plain Network
+	certs *certs.Store
+}
+
+func (n tlsNetwork) Listen(addr string) (net.Listener, error) {
+	l, err := n.plain.Listen(addr)
+	if err != nil {
+		return nil, err
+	}
+	return tlsListener{l, n.certs}, nil
+}
+
+func (n tlsNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	nc, err := n.plain.Dial(ctx, addr)
+	if err != nil {
+		return nil, err
+	}
+	secured, err := n.certs.Connect(ctx, nc, "")
+	if err != nil {
+		return nil, fmt.Errorf("TLS handshake with %s failed (check its --certs-dir): %w", addr, err)
+	}
+	return secured, nil
+}
+
+type tlsListener struct {
+	net.Listener
+	certs *certs.Store
+}
+
+func (l tlsListener) Accept() (net.Conn, error) {
+	nc, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return l.certs.Accept(nc), nil
+}
 
 // certifiedNode returns the node id that the peer has proved with a certificate. It is
 // empty on a Network without TLS.
@@ -16,7 +60,7 @@ func certifiedNode(nc net.Conn) (base.NodeID, error) {
 	if c, ok := nc.(stallingConn); ok {
 		nc = c.Conn
 	}
-	c, ok := nc.(interface{ PeerNode() (string, error) })
+	c, ok := nc.(*certs.Conn)
 	if !ok {
 		return "", nil
 	}

@@ -3,12 +3,14 @@ package transport
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"sync"
 	"time"
 
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/certs"
 )
 
 // peer is this node's side of the traffic to one other node: its lanes.
@@ -152,8 +154,8 @@ func (t *Transport) connect(ctx context.Context, node base.NodeID, l lane) (*cli
 	w, err := t.connectWire(ctx, node, l)
 	if err != nil {
 		t.metrics.dials.WithLabelValues("failed").Inc()
-		switch base.SentinelOf(err) {
-		case base.ErrIdentity, base.ErrNotFounded:
+		_, untrusted := errors.AsType[*certs.Error](err)
+		if s := base.SentinelOf(err); untrusted || s == base.ErrIdentity || s == base.ErrNotFounded {
 			t.metrics.refused(err)
 			t.refusalLog.warn(string(node), "node refused", "peer", node, "lane", l.String(), "err", err)
 		}

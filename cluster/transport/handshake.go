@@ -39,6 +39,7 @@ func (l lane) String() string {
 
 const (
 	helloMagic   = "KSNT"
+	tlsMagic     = "\x16\x03"
 	helloVersion = 1
 	maxHello     = 4 << 10
 	helloPrefix  = 4 + 2 + 2 // magic, version, length of the rest
@@ -75,6 +76,9 @@ func readHello(r io.Reader) (hello, error) {
 	b := make([]byte, helloPrefix, helloPrefix+256)
 	if _, err := io.ReadFull(r, b); err != nil {
 		return hello{}, fmt.Errorf("reading the handshake: %w", err)
+	}
+	if string(b[:2]) == tlsMagic {
+		return hello{}, fmt.Errorf("the peer uses TLS and this node does not; set --certs-dir on all nodes or on none: %w", base.ErrIdentity)
 	}
 	if string(b[:4]) != helloMagic {
 		return hello{}, fmt.Errorf("reading the handshake's magic: %w", base.ErrCorrupt)

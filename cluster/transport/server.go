@@ -52,20 +52,22 @@ func (t *Transport) acceptLoop(l net.Listener) {
 
 // admit starts to serve a fresh connection, if there is room for one.
 func (t *Transport) admit(nc net.Conn) bool {
+	place := t.gate.Admit(nc)
+	if place == nil {
+		return false
+	}
 	t.mu.Lock()
-	full := len(t.mu.pending)+len(t.mu.conns) >= t.opts.MaxServerConns
-	if !full && !t.mu.closed {
+	if !t.mu.closed {
 		t.mu.pending[nc] = struct{}{}
 	}
 	t.mu.Unlock()
-	if full {
-		t.refusalLog.warn("full", "node connection refused: too many connections", "limit", t.opts.MaxServerConns)
-		return false
-	}
-	return t.spawn(func() { t.serveConn(nc) })
+	return t.spawn(func() {
+		t.serveConn(nc, place.Establish)
+		_ = place.Close() // nc is closed already
+	})
 }
 
-func (t *Transport) serveConn(nc net.Conn) {
+func (t *Transport) serveConn(nc net.Conn, established func()) {
 	round := t.round() // before the peer is judged
 	h, limited, err := t.welcome(nc)
 	t.mu.Lock()
@@ -83,6 +85,7 @@ func (t *Transport) serveConn(nc net.Conn) {
 		}
 		return
 	}
+	established()
 	c := &serverConn{
 		wireConn: newWireConn(nc, h.lane, h.id, limited, round, t), t: t,
 		slots: make(chan struct{}, t.opts.MaxCalls), cancels: make(map[uint64]context.CancelFunc),

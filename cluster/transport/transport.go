@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/connlimit"
 )
 
 // Transport is one node's traffic with all other nodes, over one listener.
@@ -23,6 +24,7 @@ type Transport struct {
 	opts       Options
 	metrics    *metrics
 	refusalLog *limitedLog
+	gate       *connlimit.Gate // keeps unfinished handshakes from using up MaxServerConns
 
 	ctx    context.Context // ends at Close
 	cancel context.CancelFunc
@@ -61,6 +63,7 @@ func New(o Options) (*Transport, error) {
 	}
 	t := &Transport{beatOrigin: time.Now(),
 		opts: o, metrics: m, refusalLog: newLimitedLog(o.Logger, time.Minute),
+		gate:      connlimit.New(connlimit.Default(o.MaxServerConns), o.Logger),
 		fileServe: make(chan struct{}, o.MaxFileStreams), fileFetch: make(chan struct{}, o.MaxFileStreams),
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())

@@ -78,7 +78,7 @@ func (a *app) status(ctx context.Context, untilHealthy bool) error {
 		switch {
 		case err == nil:
 			last = resp
-		case !untilHealthy, exitCode(err) == exitUsage, last == nil && ctx.Err() != nil:
+		case !untilHealthy, exitCode(err) == exitUsage, exitCode(err) == exitPermission, last == nil && ctx.Err() != nil:
 			return err
 		}
 		if err == nil && healthy(resp) || !untilHealthy || ctx.Err() != nil {

@@ -61,3 +61,19 @@ func TestCertsCommands(t *testing.T) {
 		t.Errorf("a client got %v, %v", files, err)
 	}
 }
+
+// Commands that wait or retry must not hide a certificate problem behind their timeout.
+func TestEveryCommandReportsCertificateProblems(t *testing.T) {
+	dir := t.TempDir()
+	certsCommands(t, dir)
+	plaintext := cluster.New(t, cluster.Options{Nodes: 1}).Endpoints()[0]
+	for _, line := range append([][]string{{"cluster", "status", "--exit-when-healthy"}}, lines...) {
+		if line[0] == "version" || line[0] == "config" {
+			continue
+		}
+		code, _, stderr := keelctl(plaintext, append([]string{"--certs-dir", filepath.Join(dir, "app")}, line...)...)
+		if code != exitPermission {
+			t.Errorf("%q: exit %d: %s", line, code, stderr)
+		}
+	}
+}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/keelstate/keelstate/api/server"
 	"github.com/keelstate/keelstate/cluster"
+	"github.com/keelstate/keelstate/cluster/transport"
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/certs"
@@ -165,7 +166,7 @@ func (p *process) startNode() error {
 		o.Objects, o.ObjectsURI, o.RebuildFromStore = p.objects, c.objects.uri, c.objects.rebuildFromStore
 	}
 	if p.certs != nil {
-		o.Network = tlsNetwork{p.certs}
+		o.Network = transport.WithTLS(transport.TCP{}, p.certs)
 	}
 	o.Rescale = c.rescale
 	if o.ScrubInterval = c.scrubInterval; c.scrubInterval == 0 {

@@ -1,12 +1,10 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"net"
 	"time"
 
-	"github.com/keelstate/keelstate/cluster/transport"
 	"github.com/keelstate/keelstate/internal/certs"
 )
 
@@ -70,41 +68,4 @@ func (p *process) watchCerts() {
 			return
 		}
 	}
-}
-
-// tlsNetwork carries Raft, calls between nodes and files. The transport compares each
-// peer's certificate with the node id that it claims.
-type tlsNetwork struct{ certs *certs.Store }
-
-func (n tlsNetwork) Listen(addr string) (net.Listener, error) {
-	l, err := transport.TCP{}.Listen(addr)
-	if err != nil {
-		return nil, err
-	}
-	return tlsListener{l, n.certs}, nil
-}
-
-func (n tlsNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
-	nc, err := transport.TCP{}.Dial(ctx, addr)
-	if err != nil {
-		return nil, err
-	}
-	secured, err := n.certs.Connect(ctx, nc, "")
-	if err != nil {
-		return nil, fmt.Errorf("TLS handshake with %s: %w", addr, err)
-	}
-	return secured, nil
-}
-
-type tlsListener struct {
-	net.Listener
-	certs *certs.Store
-}
-
-func (l tlsListener) Accept() (net.Conn, error) {
-	nc, err := l.Listener.Accept()
-	if err != nil {
-		return nil, err
-	}
-	return l.certs.Accept(nc), nil
 }
