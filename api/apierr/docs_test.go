@@ -30,7 +30,7 @@ without a status. Reasons are stable; message texts may change.
 
 Treat a detail without an outcome, or a status without a detail (a transport error), as
 unknown. The Go client reports "not applied" if it knows that the request never left.
-It reports a proxy's refusal as ` + "`permission_denied` or `unauthenticated`" + `.
+It reports a refusal by a proxy, like [one by a node](security.md#errors), as ` + "`permission_denied` or `unauthenticated`" + `.
 
 ## Reasons
 
