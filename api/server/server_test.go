@@ -473,7 +473,8 @@ func TestMetrics(t *testing.T) {
 	for _, f := range families {
 		names = append(names, f.GetName())
 	}
-	want := []string{"keelstate_api_evicted_connections_total", "keelstate_api_open_streams", "keelstate_api_panics_total", "keelstate_api_request_seconds", "keelstate_api_requests_total", "keelstate_api_streams_total"}
+	want := []string{"keelstate_api_evicted_connections_total", "keelstate_api_open_streams", "keelstate_api_panics_total", "keelstate_api_request_seconds", "keelstate_api_requests_total", "keelstate_api_streams_total",
+		"keelstate_certificate_expiry_timestamp_seconds"}
 	if !slices.Equal(names, want) {
 		t.Errorf("metrics %v, want %v", names, want)
 	}
