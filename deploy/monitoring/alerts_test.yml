@@ -255,3 +255,31 @@ tests:
             exp_annotations:
               summary: The nodes run different releases.
               runbook_url: https://github.com/keelstate/keelstate/blob/main/docs/operations.md#restart-and-upgrade
+
+  - interval: 1m
+    input_series:
+      - {series: 'keelstate_certificate_expiry_timestamp_seconds{job="ks",instance="n1"}', values: 2592570x20}
+      - {series: 'keelstate_certificate_expiry_timestamp_seconds{job="ks",instance="plaintext"}', values: 0x20}
+    alert_rule_test:
+      - {alertname: KeelstateCertificateExpiring, eval_time: 9m, exp_alerts: []}
+      - alertname: KeelstateCertificateExpiring
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ks, instance: n1}
+            exp_annotations:
+              summary: The certificate of n1 or its CA expires within 30 days.
+              runbook_url: https://github.com/keelstate/keelstate/blob/main/docs/operations.md#expiring-certificate
+
+  - interval: 1m
+    input_series:
+      - {series: 'keelstate_certificate_expiry_timestamp_seconds{job="ks",instance="n1"}', values: 605370x20}
+      - {series: 'keelstate_certificate_expiry_timestamp_seconds{job="ks",instance="plaintext"}', values: 0x20}
+    alert_rule_test:
+      - {alertname: KeelstateCertificateAlmostExpired, eval_time: 9m, exp_alerts: []}
+      - alertname: KeelstateCertificateAlmostExpired
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: ks, instance: n1}
+            exp_annotations:
+              summary: The certificate of n1 or its CA expires within 7 days.
+              runbook_url: https://github.com/keelstate/keelstate/blob/main/docs/operations.md#expiring-certificate
