@@ -2,6 +2,7 @@ package keel
 
 import (
 	"context"
+	"runtime"
 	"sync"
 )
 
@@ -126,6 +127,7 @@ func (p *pipe[Q, A]) take() []Q {
 	for len(p.mu.queue) == 0 && p.mu.err == nil {
 		p.mu.wake.Wait()
 	}
+	p.gatherLocked()
 	if p.mu.err != nil {
 		return nil
 	}
@@ -149,6 +151,18 @@ func (p *pipe[Q, A]) take() []Q {
 	clear(p.mu.queue[rest:])
 	p.mu.queue = p.mu.queue[:rest]
 	return out
+}
+
+// gatherLocked lets the callers that are ready to run add their requests. The scheduler runs
+// the sender right after the first of them, so each request would get a message of its own.
+func (p *pipe[Q, A]) gatherLocked() {
+	const maxYields = 4
+	for i, had := 0, 0; i < maxYields && len(p.mu.queue) > had; i++ {
+		had = len(p.mu.queue)
+		p.mu.Unlock()
+		runtime.Gosched()
+		p.mu.Lock()
+	}
 }
 
 func (p *pipe[Q, A]) sender() {

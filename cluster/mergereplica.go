@@ -17,7 +17,10 @@ import (
 // The left replica's part of a merge (docs/rescale-protocols.md).
 
 // frozenName names the kept right shard by the merged epoch and the attempt.
-const frozenName = "absorb-%d-%d"
+const (
+	frozenName   = frozenPrefix + "%d-%d"
+	frozenPrefix = "absorb-"
+)
 
 // merging is the merged store that a replica keeps ready for an operation.
 type merging struct {

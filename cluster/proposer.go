@@ -198,12 +198,14 @@ func (p *proposer) batch() {
 			continue
 		}
 		requests = requests[:0]
+		size := 64
 		revision := writes[0].revision
 		for i := range writes {
 			requests = append(requests, writes[i].encoded)
+			size += 8 + len(writes[i].encoded)
 			revision = min(revision, writes[i].revision)
 		}
-		entry := raftfsm.AppendWrite(nil, stamp, revision, requests...)
+		entry := raftfsm.AppendWrite(make([]byte, 0, size), stamp, revision, requests...)
 		p.metrics.entry(len(writes), len(entry))
 		p.inFlight <- proposed{future: p.propose(entry, raftgroup.EnqueueTimeout), writes: writes, at: time.Now()}
 	}

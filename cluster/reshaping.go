@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"syscall"
 
@@ -122,6 +123,9 @@ func (r *replica) frozenDirs(v *meta.View, h *raftfsm.Header) (unused []string, 
 	names, err := datadir.DirNames(r.dir)
 	for _, name := range names {
 		var epoch, attempt uint64
+		if !strings.HasPrefix(name, frozenPrefix) { // a failing Sscanf is slow
+			continue
+		}
 		if _, err := fmt.Sscanf(name, frozenName, &epoch, &attempt); err != nil {
 			continue
 		}

@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/engine/state"
@@ -151,6 +152,8 @@ func AppendWrite(dst []byte, stampMs uint64, rev base.Revision, requests ...[]by
 // operations. On an error dst is returned as it was.
 func AppendRequest(dst []byte, r *Request) ([]byte, error) {
 	start := len(dst)
+	bytes, items := r.extent()
+	dst = slices.Grow(dst, 48+bytes+4*items+12*len(r.Mutations))
 	var flags byte
 	if r.Atomic {
 		flags |= requestAtomic

@@ -111,7 +111,7 @@ func TestRefusedBeforeSubmit(t *testing.T) {
 		err         error
 	}{
 		{"no op", "mutations[3].op", base.ErrInvalid, mutate(&keelstatepb.Mutation{Ordinal: 3})},
-		{"unknown op", "mutations[0].op", base.ErrInvalid, mutate(&keelstatepb.Mutation{Op: 10})},
+		{"unknown op", "mutations[0].op", base.ErrInvalid, mutate(&keelstatepb.Mutation{Op: 100})},
 		{"negative op", "mutations[0].op", base.ErrInvalid, mutate(&keelstatepb.Mutation{Op: -1})},
 		{"null element beyond", "mutations[1].null_elements[0]", base.ErrInvalid,
 			mutate(&keelstatepb.Mutation{Ordinal: 1, Op: keelstatepb.MutationOp_MUTATION_OP_ADD, NullElements: []uint32{0}})},

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"runtime"
 	"sync"
 	"time"
 
@@ -202,6 +203,7 @@ func (p *pipeline[R]) run(draining <-chan struct{}, send func([]result[R]) error
 		}
 		select {
 		case <-p.wake:
+			runtime.Gosched() // the other answers of the same entry or read go in one message
 		case <-p.ctx.Done():
 			return p.ctx.Err()
 		case <-draining:
@@ -320,7 +322,7 @@ func (v *stateService) ReadStream(stream grpc.BidiStreamingServer[keelstatepb.Re
 	p := newPipeline[*keelstatepb.ReadResult](ctx, &v.s.opts)
 	p.conn = v.s.connectionOf(ctx)
 	defer p.drop()
-	slots := make(chan struct{}, v.s.opts.StreamReads)
+	readers := &workers{limit: v.s.opts.StreamReads, running: &v.s.receivers, idle: make(chan func())}
 	receive(v.s, p, stream.Recv, func(b *keelstatepb.ReadBatch) error {
 		groups := groupReads(b.Requests, min(maxSharedReads, p.maxRequests))
 		b.Requests = nil
@@ -332,21 +334,16 @@ func (v *stateService) ReadStream(stream grpc.BidiStreamingServer[keelstatepb.Re
 			if err := p.takeMany(len(group), len(group)*(held+expected)); err != nil {
 				return err
 			}
-			select {
-			case slots <- struct{}{}:
-			case <-ctx.Done():
-				return ctx.Err()
-			}
-			v.s.receivers.Add(1) // the receiver counts itself, so this never races with a Wait
-			go func() {
-				defer v.s.receivers.Done()
-				defer func() { <-slots }()
+			err := readers.run(ctx, func() {
 				if len(group) > 1 {
 					v.answerShared(ctx, p, group)
 					return
 				}
 				v.answerRead(ctx, p, r, held, expected)
-			}()
+			})
+			if err != nil {
+				return err
+			}
 		}
 		return nil
 	})

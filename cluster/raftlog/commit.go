@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"path/filepath"
+	"runtime"
 	"syscall"
 	"time"
 
@@ -68,6 +69,7 @@ func (l *Log) runCommitter() {
 		}
 		for {
 			var closed bool
+			runtime.Gosched() // groups that are ready to append share the fsync
 			c.ops, closed = l.queue.take(c.ops[:0])
 			if len(c.ops) > 0 {
 				l.commitAll(c.ops)

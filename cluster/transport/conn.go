@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"fmt"
 	"net"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -134,6 +135,7 @@ func (c *wireConn) writeLoop() {
 			}
 			select {
 			case <-c.wake:
+				runtime.Gosched() // groups that are ready to send share the write
 				continue
 			case <-c.done:
 				return

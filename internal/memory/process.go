@@ -7,15 +7,9 @@ import (
 	"runtime/metrics"
 )
 
-// gcPercent trades memory that the budget grants anyway for fewer collections.
-const gcPercent = 400
-
 // GovernProcess applies the budget to the Go runtime, and tracks the heap and the process.
 func (b *Budget) GovernProcess() {
 	debug.SetMemoryLimit(b.Limit(GoHeap))
-	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(gcPercent)
-	}
 	b.Track(GoHeap, liveHeap)
 	b.Track(Process, resident)
 }
