@@ -322,7 +322,7 @@ func (v *stateService) ReadStream(stream grpc.BidiStreamingServer[keelstatepb.Re
 	p := newPipeline[*keelstatepb.ReadResult](ctx, &v.s.opts)
 	p.conn = v.s.connectionOf(ctx)
 	defer p.drop()
-	readers := &workers{limit: v.s.opts.StreamReads, running: &v.s.receivers, idle: make(chan func())}
+	readers := &workers{running: &v.s.receivers, slots: make(chan struct{}, v.s.opts.StreamReads), idle: make(chan func())}
 	receive(v.s, p, stream.Recv, func(b *keelstatepb.ReadBatch) error {
 		groups := groupReads(b.Requests, min(maxSharedReads, p.maxRequests))
 		b.Requests = nil

@@ -5,38 +5,38 @@ import (
 	"sync"
 )
 
-// workers run a stream's reads. They live as long as the stream, because growing the stack
-// of a new goroutine costs about as much as a read.
+// keptWorkers is how many workers of a stream wait for more work.
+const keptWorkers = 8
+
+// workers run a stream's reads. They are reused, because growing the stack of a new
+// goroutine was a seventh of the cost of a read.
 type workers struct {
-	limit, started int
 	// running counts the caller of run too, so adding to it never races with a Wait.
 	running *sync.WaitGroup
+	slots   chan struct{} // one value per worker
 	idle    chan func()
 }
 
-// run waits until a worker has taken f. One goroutine calls it, always with the same ctx.
+// run waits until a worker has taken f. ctx is that of the stream.
 func (w *workers) run(ctx context.Context, f func()) error {
 	select {
 	case w.idle <- f:
 		return nil
 	default:
 	}
-	if w.started < w.limit {
-		w.started++
-		w.running.Go(func() { w.work(ctx, f) })
-		return nil
-	}
 	select {
 	case w.idle <- f:
-		return nil
+	case w.slots <- struct{}{}:
+		w.running.Go(func() { w.work(ctx, f) })
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+	return nil
 }
 
 func (w *workers) work(ctx context.Context, f func()) {
-	for {
-		f()
+	defer func() { <-w.slots }()
+	for f(); len(w.slots) <= keptWorkers; f() {
 		select {
 		case f = <-w.idle:
 		case <-ctx.Done():
