@@ -51,8 +51,9 @@ func compare(ctx context.Context, count int, each time.Duration) error {
 	if count < 1 || each <= 0 {
 		return errors.New("-rounds and -time must be positive")
 	}
-	starts := []starter{startKeelstate, startEtcd, startNATS}
-	all := []results{{}, {}, {}}
+	// etcd and NATS have one Raft group. Four shards are the default.
+	starts := []starter{keelstateWith("4"), keelstateWith("1"), startEtcd, startNATS}
+	all := []results{{}, {}, {}, {}}
 	for round := range count {
 		for i := range starts {
 			i = (i + round) % len(starts)
@@ -61,11 +62,17 @@ func compare(ctx context.Context, count int, each time.Duration) error {
 			}
 		}
 	}
-	fmt.Println("| workload | clients | calls/s | p99, ms | against etcd | its p99 | against NATS | its p99 |\n|---|---|---|---|---|---|---|---|")
+	printTable("4 shards", all[0], all[2:])
+	printTable("1 shard", all[1], all[2:])
+	return os.WriteFile(".bench/peers.svg", plot(all), 0o644)
+}
+
+func printTable(title string, keelstate results, peers []results) {
+	fmt.Println("\n| " + title + " | clients | calls/s | p99, ms | against etcd | its p99 | against NATS | its p99 |\n|---|---|---|---|---|---|---|---|")
 	for _, w := range workloads {
-		own := all[0][w]
+		own := keelstate[w]
 		fmt.Printf("| %s | %d | %.0f | %.1f |", w.name, w.clients, median(own.perSecond), median(own.p99ms))
-		for _, peer := range all[1:] {
+		for _, peer := range peers {
 			if r := peer[w]; r != nil {
 				fmt.Printf(" %.1fx | %.1f |", median(own.perSecond)/median(r.perSecond), median(r.p99ms))
 			} else {
@@ -74,7 +81,6 @@ func compare(ctx context.Context, count int, each time.Duration) error {
 		}
 		fmt.Println()
 	}
-	return os.WriteFile(".bench/peers.svg", plot(all), 0o644)
 }
 
 func median(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
@@ -103,7 +109,7 @@ func runRound(ctx context.Context, start starter, each time.Duration, into resul
 		if err != nil {
 			return fmt.Errorf("%s of %s: %w", w.name, s.name, err)
 		}
-		log.Printf("%-9s %-17s %3d clients: %6.0f calls/s, p99 %.1f ms", s.name, w.name, w.clients, perSecond, p99)
+		log.Printf("%-11s %-17s %3d clients: %6.0f calls/s, p99 %.1f ms", s.name, w.name, w.clients, perSecond, p99)
 		if into[w] == nil {
 			into[w] = &rounds{}
 		}

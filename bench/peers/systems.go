@@ -77,13 +77,17 @@ func untilElected(ctx context.Context, f func(context.Context) error) error {
 	}
 }
 
-func startKeelstate(ctx context.Context, s *system) error {
+func keelstateWith(shards string) starter {
+	return func(ctx context.Context, s *system) error { return startKeelstate(ctx, s, shards) }
+}
+
+func startKeelstate(ctx context.Context, s *system, shards string) error {
 	c := &procs.Cluster{Dir: s.dir, NodeBinary: "bin/keelstate-node", KeelctlBinary: "bin/keelctl"}
-	s.name, s.cleanups = "Keelstate", append(s.cleanups, c.Kill)
+	s.name, s.cleanups = "Keelstate/"+shards, append(s.cleanups, c.Kill)
 	if err := c.Grow(ctx, nodes); err != nil {
 		return err
 	}
-	if err := c.Init(ctx); err != nil {
+	if err := c.Init(ctx, "--shards", shards); err != nil {
 		return err
 	}
 	client, err := keel.Open(ctx, c.Endpoints())
