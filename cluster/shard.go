@@ -166,6 +166,11 @@ func (r *replica) admit(ctx context.Context, route Route, req *raftfsm.Request) 
 	for i := range req.Mutations {
 		m := &req.Mutations[i]
 		w.items += len(m.Elements) + len(m.Entries) + len(m.Sources)
+		if m.Op == state.OpMergeAccumulator {
+			if err := v.RequireVersion(meta.VersionRescale, "importing an accumulator"); err != nil {
+				return w, err
+			}
+		}
 		if m.Op == state.OpJoin {
 			if err := v.RequireVersion(meta.VersionRescale, "a join"); err != nil {
 				return w, err

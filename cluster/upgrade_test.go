@@ -161,3 +161,16 @@ func TestJoinsWaitForTheUpgrade(t *testing.T) {
 		return res.Failure()
 	})
 }
+
+func TestAccumulatorImportWaitsForTheUpgrade(t *testing.T) {
+	k := newUpgradeKit(t, 0, 0, 2)
+	d, _, _, err := k.Node(0).Declare(k.ctx(), state.Declaration{Keyspace: "gated", Name: "sum", Kind: state.KindReducing,
+		KeyType: keygroup.String, ValueType: keygroup.Int64, Function: "sum"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	k.refuses("keelctl cluster upgrade finalize", func() error {
+		res := k.write(state.Mutation{State: d.ID, Op: state.OpMergeAccumulator, Key: []byte("k"), Value: make([]byte, 16)})
+		return res.Failure()
+	})
+}

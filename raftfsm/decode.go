@@ -297,7 +297,7 @@ func (c *Command) readMutation(r *reader, m *Mutation) {
 	m.State, m.Group, m.Key, m.Namespace = t.state, t.group, t.key, t.ns
 	switch m.Op {
 	case state.OpClear, state.OpWatermark:
-	case state.OpValuePut:
+	case state.OpValuePut, state.OpMergeAccumulator:
 		m.Value = r.bytes("value")
 	case state.OpJoin:
 		m.Value = r.bytes("ticket")

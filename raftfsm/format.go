@@ -243,7 +243,7 @@ func appendMutation(dst []byte, m *state.Mutation) ([]byte, error) {
 	}
 	switch m.Op {
 	case state.OpClear, state.OpWatermark:
-	case state.OpValuePut:
+	case state.OpValuePut, state.OpMergeAccumulator:
 		dst = appendBytes(dst, m.Value)
 	case state.OpJoin:
 		dst = appendBytes(dst, m.Value)

@@ -78,6 +78,7 @@ func samples(t failer) []sample {
 		{"fence", raftfsm.AppendFence(nil, raftfsm.Fence{Operation: 300, Checkpoint: 7})},
 		{"rollback", raftfsm.AppendRollback(nil, raftfsm.Rollback{Operation: 300, Checkpoint: 7, Incarnation: 2, Epoch: 1 << 20})},
 		{"reopen", raftfsm.AppendReopen(nil, raftfsm.Reopen{Operation: 300, Revision: 1 << 33})},
+		{"write-accumulator", encodeWrite(t, 1, 2, request(state.Mutation{State: 4, Op: state.OpMergeAccumulator, Key: []byte("k"), Value: make([]byte, 16)}))},
 		{"write-join", encodeWrite(t, 1, 2, request(state.Mutation{State: mapID, Op: state.OpJoin, Key: []byte("k"), Value: []byte("0123456789abcdef"), Elements: [][]byte{[]byte("\x15\x00r")}}))},
 		{"write-timed", encodeWrite(t, 1, 2, request(timed, state.Mutation{State: listID, Op: state.OpWatermark, Timestamp: 300}))},
 		{"declare-ttl", raftfsm.AppendDeclare(nil, expiring)},

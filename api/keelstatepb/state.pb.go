@@ -39,6 +39,9 @@ const (
 	// Joins records in a Map state of bytes. value is a ticket of 16 bytes, under which the
 	// resulting rows are stored as JoinPage entries. See docs/joins.md.
 	MutationOp_MUTATION_OP_JOIN MutationOp = 10
+	// Merges value, an answer to QUERY_KIND_ACCUMULATOR, into the accumulator of a
+	// built-in function. It needs cluster version 3.
+	MutationOp_MUTATION_OP_MERGE_ACCUMULATOR MutationOp = 11
 )
 
 // Enum value maps for MutationOp.
@@ -55,19 +58,21 @@ var (
 		8:  "MUTATION_OP_MERGE_NAMESPACES",
 		9:  "MUTATION_OP_WATERMARK",
 		10: "MUTATION_OP_JOIN",
+		11: "MUTATION_OP_MERGE_ACCUMULATOR",
 	}
 	MutationOp_value = map[string]int32{
-		"MUTATION_OP_UNSPECIFIED":      0,
-		"MUTATION_OP_VALUE_PUT":        1,
-		"MUTATION_OP_CLEAR":            2,
-		"MUTATION_OP_LIST_ADD":         3,
-		"MUTATION_OP_LIST_UPDATE":      4,
-		"MUTATION_OP_MAP_PUT":          5,
-		"MUTATION_OP_MAP_REMOVE":       6,
-		"MUTATION_OP_ADD":              7,
-		"MUTATION_OP_MERGE_NAMESPACES": 8,
-		"MUTATION_OP_WATERMARK":        9,
-		"MUTATION_OP_JOIN":             10,
+		"MUTATION_OP_UNSPECIFIED":       0,
+		"MUTATION_OP_VALUE_PUT":         1,
+		"MUTATION_OP_CLEAR":             2,
+		"MUTATION_OP_LIST_ADD":          3,
+		"MUTATION_OP_LIST_UPDATE":       4,
+		"MUTATION_OP_MAP_PUT":           5,
+		"MUTATION_OP_MAP_REMOVE":        6,
+		"MUTATION_OP_ADD":               7,
+		"MUTATION_OP_MERGE_NAMESPACES":  8,
+		"MUTATION_OP_WATERMARK":         9,
+		"MUTATION_OP_JOIN":              10,
+		"MUTATION_OP_MERGE_ACCUMULATOR": 11,
 	}
 )
 
@@ -2173,7 +2178,7 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\bScanPage\x12,\n" +
 	"\x05items\x18\x01 \x03(\v2\x16.keelstate.v1.ScanItemR\x05items\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\fR\x06cursor\x12)\n" +
-	"\x05token\x18\x03 \x01(\v2\x13.keelstate.v1.TokenR\x05token*\xaf\x02\n" +
+	"\x05token\x18\x03 \x01(\v2\x13.keelstate.v1.TokenR\x05token*\xd2\x02\n" +
 	"\n" +
 	"MutationOp\x12\x1b\n" +
 	"\x17MUTATION_OP_UNSPECIFIED\x10\x00\x12\x19\n" +
@@ -2187,7 +2192,8 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\x1cMUTATION_OP_MERGE_NAMESPACES\x10\b\x12\x19\n" +
 	"\x15MUTATION_OP_WATERMARK\x10\t\x12\x14\n" +
 	"\x10MUTATION_OP_JOIN\x10\n" +
-	"*\xca\x01\n" +
+	"\x12!\n" +
+	"\x1dMUTATION_OP_MERGE_ACCUMULATOR\x10\v*\xca\x01\n" +
 	"\x10PreconditionKind\x12!\n" +
 	"\x1dPRECONDITION_KIND_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18PRECONDITION_KIND_ABSENT\x10\x01\x12\x1d\n" +

@@ -62,6 +62,8 @@ func (l Layout) apply(tx *engine.Txn, d *Declaration, m *Mutation, st Stamp) err
 		applyEntries(tx, d, cell, m, st)
 	case OpAdd:
 		return applyAdd(tx, d, cell, m.Elements, st)
+	case OpMergeAccumulator:
+		return applyAccumulator(tx, d, cell, m.Value, st)
 	case OpJoin:
 		return applyJoin(tx, d, cell, m, st)
 	case OpMergeNamespaces:
@@ -212,7 +214,7 @@ func (l Layout) mergeAccumulators(tx *engine.Txn, d *Declaration, target []byte,
 		if acc == nil {
 			continue
 		}
-		if folded, err = f.Combine(folded, acc); err != nil {
+		if folded, err = f.combineBounded(folded, acc); err != nil {
 			return at("sources", i, err)
 		}
 		h = foldedHeader(h, from)
@@ -225,7 +227,7 @@ func (l Layout) mergeAccumulators(tx *engine.Txn, d *Declaration, target []byte,
 	if err != nil {
 		return err
 	}
-	if folded, err = f.Combine(folded, acc); err != nil {
+	if folded, err = f.combineBounded(folded, acc); err != nil {
 		return err
 	}
 	h = foldedHeader(h, from)

@@ -34,7 +34,7 @@ func refuseServerFold() error {
 func checkOp(d *Declaration, op Op) error {
 	inClient := d.Function == ClientFunction
 	switch {
-	case inClient && (op == OpAdd || op == OpMergeNamespaces):
+	case inClient && (op == OpAdd || op == OpMergeNamespaces || op == OpMergeAccumulator):
 		return refuseServerFold()
 	case op.fits(d.Kind), inClient && op == OpValuePut:
 		return nil

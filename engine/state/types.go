@@ -63,6 +63,8 @@ const (
 	// OpJoin joins the records in Elements within a Map state, and stores the resulting
 	// rows under the ticket in Value (docs/formats/join.md).
 	OpJoin Op = 10
+	// OpMergeAccumulator merges the accumulator in Value into that of a built-in function.
+	OpMergeAccumulator Op = 11
 )
 
 // Namespace is a namespace of a key. The zero value is the void namespace,

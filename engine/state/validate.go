@@ -200,7 +200,7 @@ func (o Op) fits(k Kind) bool {
 		return k == KindList
 	case OpMapPut, OpMapRemove, OpJoin:
 		return k == KindMap
-	case OpAdd:
+	case OpAdd, OpMergeAccumulator:
 		return k == KindReducing || k == KindAggregating
 	case OpMergeNamespaces:
 		return k == KindList || k == KindReducing || k == KindAggregating
@@ -216,7 +216,7 @@ func (l Layout) ValidateMutation(d *Declaration, m *Mutation) error {
 	if m.Op == OpWatermark {
 		return validateWatermark(d, m)
 	}
-	if m.Op < OpValuePut || m.Op > OpJoin {
+	if m.Op < OpValuePut || m.Op > OpMergeAccumulator {
 		return base.Invalid("op", "unknown operation")
 	}
 	if err := checkOp(d, m.Op); err != nil {
@@ -237,6 +237,8 @@ func (l Layout) ValidateMutation(d *Declaration, m *Mutation) error {
 		return validateEntries(d, m)
 	case OpMergeNamespaces:
 		return validateSources(m)
+	case OpMergeAccumulator:
+		return validateAccumulator(d, m.Value)
 	case OpJoin:
 		return validateJoin(d, m)
 	}
@@ -248,7 +250,7 @@ func (l Layout) ValidateMutation(d *Declaration, m *Mutation) error {
 func checkUnused(m *Mutation) error {
 	const hint = "the operation has no such field"
 	switch {
-	case len(m.Value) > 0 && m.Op != OpValuePut && m.Op != OpJoin:
+	case len(m.Value) > 0 && m.Op != OpValuePut && m.Op != OpJoin && m.Op != OpMergeAccumulator:
 		return base.Invalid("value", hint)
 	case len(m.Elements) > 0 && m.Op != OpListAdd && m.Op != OpListUpdate && m.Op != OpAdd && m.Op != OpJoin:
 		return base.Invalid("elements", hint)
