@@ -73,6 +73,18 @@ func (r *Reader) useHeader(l line, names, columns []string) error {
 	return nil
 }
 
+// Optional adds a column to the wanted ones, if the header has it. It returns its
+// position in Record.Raw, or -1.
+func (r *Reader) Optional(column string) int {
+	names, _ := r.split(strings.TrimPrefix(r.header.Text, "\ufeff")) // it was split before
+	at := find(names, column)
+	if len(at) == 0 || slices.Contains(r.columns, at[0]) {
+		return -1
+	}
+	r.columns = append(r.columns, at[0])
+	return len(r.columns) - 1
+}
+
 // find returns the positions of a column: exact matches, or else those that differ
 // only in letter case and surrounding spaces.
 func find(names []string, column string) []int {

@@ -17,6 +17,7 @@ type line struct {
 	number int64
 	text   string
 	long   bool // text is only its beginning
+	crlf   bool // it ended in CRLF
 }
 
 // lineReader cuts the input into lines of bounded length. encoding/csv alone would
@@ -94,10 +95,32 @@ func (l *lineReader) next() (line, error) {
 		return line{}, l.err
 	}
 	l.number++
-	return line{l.number, strings.TrimSuffix(strings.TrimSuffix(text, "\n"), "\r"), long}, nil
+	return line{l.number, strings.TrimSuffix(strings.TrimSuffix(text, "\n"), "\r"), long, strings.HasSuffix(text, "\r\n")}, nil
 }
 
 func (l *lineReader) putBack(lines ...line) { l.ahead = append(lines, l.ahead...) }
+
+// Lines reads text that is not a table, with the encodings and line ends of Reader.
+type Lines struct{ lines *lineReader }
+
+// NewLines returns a reader of lines of up to maxBytes.
+func NewLines(in io.Reader, maxBytes int) (Lines, error) {
+	lines, err := newLineReader(in, maxBytes)
+	return Lines{lines}, err
+}
+
+// Next returns the next line that is not blank, without columns, or io.EOF.
+func (r Lines) Next() (Record, error) {
+	for {
+		l, err := r.lines.next()
+		if l.long {
+			return Record{}, l.refuse(fmt.Sprintf("longer than %d bytes", r.lines.size))
+		}
+		if text := trim(l.text); text != "" || err != nil {
+			return Record{Line: l.number, Text: text}, err
+		}
+	}
+}
 
 // crReader turns CR and CRLF into LF.
 type crReader struct {

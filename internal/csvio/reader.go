@@ -15,6 +15,9 @@ import (
 // mark, the line end and the separator (comma, semicolon, tab or bar). It skips
 // titles above the header and rows without content.
 type Reader struct {
+	// KeepCRLF keeps CRLF inside a quoted field. Otherwise it becomes LF.
+	KeepCRLF bool
+
 	lines     *lineReader
 	header    Header
 	separator rune
@@ -82,7 +85,7 @@ func (r *Reader) Next() (Record, error) {
 		}
 		fields, err := r.split(l.text)
 		if errors.Is(err, csv.ErrQuote) && oddQuotes(l.text) {
-			fields, err = r.continued(l.text)
+			fields, err = r.continued(l)
 		}
 		switch {
 		case err != nil:
@@ -124,14 +127,17 @@ func (r *Reader) fits(fields []string) bool {
 
 // continued reads the rest of a row with a line break in a quoted field. If that
 // gives no valid row, the quote was a stray one and the lines are put back.
-func (r *Reader) continued(first string) ([]string, error) {
+func (r *Reader) continued(last line) ([]string, error) {
 	var taken []line
-	for text := []byte(first); len(text) < r.lines.size; {
+	for text := []byte(last.text); len(text) < r.lines.size; {
 		l, err := r.lines.next()
 		if err != nil {
 			break // next returns it again
 		}
-		taken = append(taken, l)
+		if r.KeepCRLF && last.crlf {
+			text = append(text, "\r\r"...) // encoding/csv removes one
+		}
+		taken, last = append(taken, l), l
 		text = append(append(text, '\n'), l.text...)
 		if oddQuotes(l.text) {
 			if fields, err := r.split(string(text)); err == nil && len(text) < r.lines.size && r.fits(fields) {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 	"unicode"
+	"unicode/utf8"
 
 	"golang.org/x/text/width"
 )
@@ -72,11 +73,47 @@ func TextCell(text string) string {
 	if strings.ContainsFunc(text, unicode.IsControl) {
 		text = strconv.Quote(text)
 	}
-	if strings.IndexAny(width.Fold.String(trim(text)), "=+-@'") == 0 {
+	if needsApostrophe(text) {
 		text = "'" + text
 	}
-	// Unlike encoding/csv, quote for every separator that a spreadsheet may split at.
-	if strings.ContainsAny(text, separators+`"`) {
+	return Quote(text)
+}
+
+func needsApostrophe(text string) bool {
+	return strings.IndexAny(width.Fold.String(trim(text)), "=+-@'") == 0
+}
+
+// Escape protects text as TextCell does, but so that Unescape restores it. Text that is
+// empty or has control characters or outer spaces becomes an apostrophe and a Go string.
+func Escape(text string) string {
+	switch {
+	case text == "" || text != trim(text) || !utf8.ValidString(text) || strings.ContainsFunc(text, unicode.IsControl):
+		return "'" + strconv.Quote(text)
+	case needsApostrophe(text):
+		return "'" + text
+	}
+	return text
+}
+
+// Unescape is the inverse of Escape. It leaves a cell that Escape cannot have made.
+func Unescape(cell string) string {
+	text, marked := strings.CutPrefix(cell, "'")
+	if !marked {
+		return cell
+	}
+	if unquoted, err := strconv.Unquote(text); err == nil && text[0] == '"' {
+		text = unquoted
+	}
+	if Escape(text) != cell {
+		return cell
+	}
+	return text
+}
+
+// Quote returns text as one CSV field. Unlike encoding/csv, it quotes for every
+// separator that a spreadsheet may split at.
+func Quote(text string) string {
+	if strings.ContainsAny(text, separators+"\"\r\n") {
 		return `"` + strings.ReplaceAll(text, `"`, `""`) + `"`
 	}
 	return text
