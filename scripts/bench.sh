@@ -11,6 +11,8 @@
 #   shards   the flights job and idle CPU with 4 and 128 shards; only when named
 #   memory   peak memory with ten times MEMORY_MIB (256) of state; only when named
 #   tls      TLS with a per-keyspace role against plaintext; only when named
+#   import   keelctl import against batches, and its memory with IMPORT_ROWS (200000) and
+#            ten times as many; only when named
 #   ttl      writes with and without a TTL on three nodes
 #   ttldisk  disk use of one store after 10 million writes with a TTL
 #   broadcast  time until a broadcast write reaches all nodes and 1,000 watchers
@@ -36,6 +38,7 @@
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 . scripts/bench-scale.sh
+. scripts/bench-import.sh
 
 shards=${SHARDS:-4}
 clients=${CLIENTS:-1,64,256}
@@ -355,7 +358,7 @@ run_checkpoints() {
 parts=("$@")
 [ "${#parts[@]}" -gt 0 ] || parts=(engine log writes reads ttl ttldisk broadcast resume restart checkpoints)
 for p in "${parts[@]}"; do
-    case $p in engine | log | writes | reads | baseline | flights | shards | memory | tls | ttl | ttldisk | broadcast | console | resume | restart | checkpoints | checkpoint | modes | rollback | restore | catchup | rescale) ;; *) usage ;; esac
+    case $p in engine | log | writes | reads | baseline | flights | shards | memory | tls | import | ttl | ttldisk | broadcast | console | resume | restart | checkpoints | checkpoint | modes | rollback | restore | catchup | rescale) ;; *) usage ;; esac
 done
 
 needs_nodes=""

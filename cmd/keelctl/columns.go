@@ -89,6 +89,9 @@ var columns = map[string]string{
 	"certs node":   certificateColumns,
 	"certs client": certificateColumns,
 
+	"import": "id imported skipped seconds dryRun",
+	"export": "file records escaped",
+
 	"node add":          rescaleColumns,
 	"node replace":      rescaleColumns,
 	"node drain":        rescaleColumns,

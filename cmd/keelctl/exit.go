@@ -8,6 +8,7 @@ import (
 
 	keel "github.com/keelstate/keelstate/client"
 	"github.com/keelstate/keelstate/internal/cliout"
+	"github.com/keelstate/keelstate/internal/csvio"
 )
 
 // Exit codes, the same in every output format (KX3).
@@ -70,7 +71,7 @@ func exitCode(err error) int {
 		return exitDone
 	case errors.As(err, &i):
 		return exitInterrupted
-	case errors.As(err, &p):
+	case errors.As(err, &p), errors.As(err, new(*partlyImported)):
 		return exitUnknown // never a code that stands for "not applied"
 	case errors.As(err, &u), errors.As(err, &c):
 		return exitUsage
@@ -148,6 +149,12 @@ func failureOf(err error) failure {
 	var p *unprinted
 	if errors.As(err, &p) {
 		f.Code, f.Outcome = "unprinted", keel.OutcomeApplied.String()
+	}
+	if errors.As(err, new(*partlyImported)) {
+		f.Outcome = keel.OutcomeUnknown.String()
+	}
+	if bad, ok := errors.AsType[*csvio.LineError](err); ok {
+		f.Code, f.Field, f.Hint = "bad_line", fmt.Sprintf("line %d", bad.Line), bad.Reason
 	}
 	switch f.ExitCode {
 	case exitUsage:

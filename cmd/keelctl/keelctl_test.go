@@ -85,7 +85,7 @@ var lines = [][]string{
 	{"broadcast", "clear", "b"}, {"broadcast", "watch", "b", "--count", "1"}, {"broadcast", "drop", "b", "--yes"},
 	{"opstate", "declare", "o", "--parallelism", "2"}, {"opstate", "add", "o", "--subtask", "0", "a"}, {"opstate", "update", "o", "--subtask", "1", "b"},
 	{"opstate", "get", "o"}, {"opstate", "list"}, {"opstate", "clear", "o", "--subtask", "0"}, {"opstate", "drop", "o", "--yes"},
-	{"keys", "k", "v"}, {"scan", "k", "m"},
+	{"keys", "k", "v"}, {"scan", "k", "m"}, {"import", "-", "k", "v", "--format", "jsonl"},
 	{"shard", "hash"}, {"shard", "snapshot", "1"}, {"shard", "compact", "1"}, {"shard", "scrub", "1"}, {"shard", "transfer", "1", "--to", "n1"},
 	{"checkpoint", "create"}, {"checkpoint", "list"}, {"checkpoint", "show", "1"}, {"checkpoint", "verify", "1"},
 	{"cluster", "init", "--nodes", "m1=m1:7000,m2=m2:7000", "--restore", "CLUSTER/latest", "--dry-run"},
@@ -147,6 +147,7 @@ func TestEveryCommand(t *testing.T) {
 	noteKeys(t, printed, rejoin, rejoinStoppedNode(t))
 	others := rescaleCommands(t)
 	maps.Copy(others, certsCommands(t, t.TempDir()))
+	maps.Copy(others, bulkCommands(t, c.Endpoints()[0]))
 	for leaf, stdout := range others {
 		covered[leaf] = true
 		noteKeys(t, printed, leaf, stdout)

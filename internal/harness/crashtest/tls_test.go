@@ -26,7 +26,7 @@ func TestTurnTLSOn(t *testing.T) {
 	run("value set k v before --key a")
 	c.add()
 	for _, line := range []string{"init", "node n1", "node n2", "node n3", "node n4", "client root --admin", "client viewer --read k",
-		"client job --write " + current.program(t, "flights")} {
+		"client loader --write copy", "client job --write " + current.program(t, "flights")} {
 		run("certs "+line, "--certs-dir", dir)
 	}
 	for i, n := range c.n {
@@ -57,8 +57,18 @@ func TestTurnTLSOn(t *testing.T) {
 	if got, _, err := v.Get(t.Context(), "a"); got != "before" {
 		t.Errorf("got %q, %v", got, err)
 	}
+	run("broadcast put k.rules 1 --key a")
+	as("viewer")
+	file := filepath.Join(dir, "k.jsonl")
+	run("export --file", file) // only what the role may read
+	as("loader")
+	run("import", file, "copy")
+	if got := run("value get copy v --key a -o raw") + run("broadcast get copy.rules --key a -o raw"); got != "before1" {
+		t.Errorf("imported %q", got)
+	}
 	as("viewer")
 	for _, line := range []string{"value set k v x --key a", "value get other v --key a", "state drop k v --yes", "broadcast watch b", "broadcast put k.b 1 --key a",
+		"import " + file, "export copy",
 		"cluster status --exit-when-healthy", "checkpoint create", "checkpoint rollback 1 --yes", "operation watch 1", "node remove n4 --yes", "shard hash"} {
 		_, err := c.ctl(strings.Fields(line + " --timeout 100s")...)
 		if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != 7 {

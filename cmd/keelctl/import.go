@@ -1,0 +1,156 @@
+package main
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	keel "github.com/keelstate/keelstate/client"
+	"github.com/keelstate/keelstate/cmd/keelctl/internal/bulk"
+)
+
+type importFlags struct {
+	format, text, eventTime string
+	columns                 bulk.Columns
+	state                   keel.Declaration
+	importer                bulk.Importer
+}
+
+// partlyImported is a failure after records were written, or may have been.
+type partlyImported struct {
+	err     error
+	records int64
+}
+
+func (e *partlyImported) Unwrap() error { return e.err }
+func (e *partlyImported) Error() string {
+	return fmt.Sprintf("%v; records imported so far: %d; fix the cause and repeat the command to continue", e.err, e.records)
+}
+
+func (a *app) importCommand() *cobra.Command {
+	o := &importFlags{}
+	c := &cobra.Command{
+		Use: "import FILE [KEYSPACE [NAME]]", Short: "Load JSON Lines or CSV, exactly once", Args: cobra.RangeArgs(1, 3),
+		Long: `Load a file, or stdin for -.
+
+With NAME, each row or line is one record for that state. Without it, FILE is a
+JSON Lines export, and KEYSPACE gives its keyspace a new name.
+
+The progress is stored with the data. After a failure or a kill, repeat the
+command: no record is applied twice. The first bad line stops the import.`,
+		Example: `  keelctl import shop.jsonl.gz
+  keelctl import orders.csv shop spent --key-column customer --value-column cents --kind reducing --function sum --value-type int64
+  keelctl import users.jsonl shop users --key-column id --value-column . --kind value --value-type json`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := o.check(cmd, args); err != nil {
+				return usage(err)
+			}
+			return a.runImport(cmd, args[0], o)
+		},
+	}
+	f := c.Flags()
+	f.StringVar(&o.format, "format", "", "jsonl or csv (default: by the file's name, else by its first character)")
+	f.StringVar(&o.importer.ID, "id", "", "name under which the progress is kept (default: the file's name without its directory)")
+	f.BoolVar(&o.importer.DryRun, "dry-run", false, "check the input and write nothing")
+	f.StringVar(&o.eventTime, "event-time", "", "time of the records under a TTL in event time, as RFC 3339 or milliseconds (default: now)")
+	f.StringSliceVar(&o.columns.Key, "key-column", nil, "column or field of the key; several make a tuple (default key)")
+	f.StringSliceVar(&o.columns.UserKey, "user-key-column", nil, "the same for the user key of a map (default userKey)")
+	f.StringSliceVar(&o.columns.Value, "value-column", nil, "column or field of the value; several make a JSON object; . is a whole JSON line (default value)")
+	f.StringVar(&o.columns.Namespace, "namespace-column", "", "column or field of the namespace (default namespace, if present)")
+	f.BoolVar(&o.columns.DecimalComma, "decimal-comma", false, "CSV floats are written as 1234,5")
+	f.StringVar(&o.text, "text", "", "CSV text with outer spaces or an export's apostrophe: keep, trim or unescape (default: stop)")
+	f.StringVar((*string)(&o.state.Kind), "kind", "", "declare the state as value, list, map, reducing or aggregating")
+	f.StringVar(&o.state.Function, "function", "", "with --kind, as in state declare")
+	for name, t := range map[string]*keel.Type{"key-type": &o.state.KeyType, "user-key-type": &o.state.UserKeyType, "value-type": &o.state.ValueType} {
+		f.TextVar(t, name, keel.String.Type(), "with --kind, a `type` as in state declare")
+	}
+	return c
+}
+
+func (o *importFlags) check(cmd *cobra.Command, args []string) (err error) {
+	given := cmd.Flags().Changed
+	switch {
+	case slices.Contains(args, ""):
+		return errors.New("FILE, KEYSPACE and NAME must not be empty")
+	case len(args) < 3 && slices.ContainsFunc([]string{"kind", "key-column", "user-key-column", "value-column", "namespace-column", "text"}, given):
+		return errors.New("--kind, --text and the column flags need a state: keelctl import FILE KEYSPACE NAME")
+	case o.state.Kind == "" && slices.ContainsFunc([]string{"key-type", "user-key-type", "value-type", "function"}, given):
+		return errors.New("types and --function declare a state; add --kind")
+	case !slices.Contains([]string{"", bulk.TextKeep, bulk.TextTrim, bulk.TextUnescape}, o.text):
+		return fmt.Errorf("--text: %q is none of keep, trim, unescape", o.text)
+	case len(o.importer.ID) > 255:
+		return errors.New("--id: use at most 255 bytes")
+	}
+	if o.state.Kind != keel.KindMap && !given("user-key-type") {
+		o.state.UserKeyType = keel.Type{}
+	}
+	names := append(args, "", "")
+	o.state.Keyspace, o.state.Name = names[1], names[2]
+	o.importer.ID, o.importer.EventTime = cmp.Or(o.importer.ID, filepath.Base(args[0])), time.Now()
+	if o.format, err = fileFormat(o.format, args[0]); err == nil && given("event-time") {
+		o.importer.EventTime, err = parseEventTime("--event-time", o.eventTime)
+	}
+	return err
+}
+
+func (a *app) runImport(cmd *cobra.Command, path string, o *importFlags) error {
+	ctx, cancel, patience := a.bulkLimits(cmd)
+	defer cancel()
+	in, err := a.openInput(ctx, path)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = in.Close() }()
+	start, started := a.starting(ctx)
+	defer started()
+	if a.client, err = keel.Open(start, a.endpoints, keel.WithCertsDir(a.certsDir), keel.WithOneSession()); err != nil {
+		return err
+	}
+	if err := a.client.Ready(start); err != nil {
+		return err
+	}
+	im, began := &o.importer, time.Now()
+	note, stop := a.showProgress("importing", func() (meter, int64) {
+		return bytesMeter(in.read.Load(), in.size), im.Imported.Load() + im.Skipped.Load()
+	})
+	im.Client, im.Patience, im.Note = a.client, patience, note
+	err = o.load(ctx, in)
+	stop()
+	imported, skipped := im.Imported.Load(), im.Skipped.Load()
+	switch {
+	case err != nil && im.Wrote.Load():
+		return &partlyImported{err, imported + skipped}
+	case err != nil:
+		return err
+	case imported+skipped == 0:
+		a.prose("note: the input has no records")
+	case imported == 0:
+		a.prose("note: all of it was imported before; to apply it again, give a new --id")
+	}
+	return a.printDone("Import", record{{Name: "id", Value: im.ID}, {Name: "imported", Value: imported}, {Name: "skipped", Value: skipped},
+		{Name: "seconds", Value: float64(time.Since(began).Milliseconds()) / 1000}, {Name: "dryRun", Value: im.DryRun, Wide: !im.DryRun}})
+}
+
+func (o *importFlags) load(ctx context.Context, source io.Reader) error {
+	if o.state.Name == "" {
+		return o.importer.Export(ctx, source, o.state.Keyspace)
+	}
+	in := bufio.NewReader(source)
+	head, _ := in.Peek(16) // the pipe repeats its error
+	if o.format == formatCSV || o.format == "" && !bytes.HasPrefix(bytes.TrimLeft(head, "\ufeff \t\r\n"), []byte("{")) {
+		return o.importer.CSV(ctx, in, o.state, o.columns, o.text)
+	}
+	if o.text != "" || o.columns.DecimalComma {
+		return usage(errors.New("--text and --decimal-comma are for CSV; leave them out"))
+	}
+	return o.importer.JSONLines(ctx, in, o.state, o.columns)
+}

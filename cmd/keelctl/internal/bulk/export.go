@@ -1,0 +1,135 @@
+package bulk
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	keel "github.com/keelstate/keelstate/client"
+	"github.com/keelstate/keelstate/keygroup"
+)
+
+// Exporter writes the states that Select has chosen.
+type Exporter struct {
+	Client *keel.Client
+	Out    io.Writer
+	// Patience bounds the wait for each record; 0 is no limit.
+	Patience time.Duration
+	// Exported counts records. Done of Total key groups are written, over all states.
+	Exported, Done, Total atomic.Int64
+
+	keyed     []keel.Declaration
+	nonKeyed  []keel.NonKeyedState
+	keyGroups int
+	line      []byte
+}
+
+// Select chooses one state, a keyspace, or with empty names all that the client may read.
+func (ex *Exporter) Select(ctx context.Context, keyspace, name string) (err error) {
+	if ex.keyed, err = ex.Client.States(ctx, keyspace); err != nil {
+		return err
+	}
+	ex.keyed = slices.DeleteFunc(ex.keyed, func(d keel.Declaration) bool { return d.Name == markerState || name != "" && d.Name != name })
+	slices.SortFunc(ex.keyed, func(a, b keel.Declaration) int {
+		return cmp.Or(cmp.Compare(a.Keyspace, b.Keyspace), cmp.Compare(a.Name, b.Name))
+	})
+	// Before cluster version 2 there is no such state.
+	ex.nonKeyed, err = ex.Client.NonKeyedStates(ctx, "", keel.Linearizable())
+	if err != nil && !errors.Is(err, keel.ErrUnsupported) && !errors.Is(err, keel.ErrPrecondition) {
+		return err
+	}
+	ex.nonKeyed = slices.DeleteFunc(ex.nonKeyed, func(s keel.NonKeyedState) bool {
+		return keyspace != "" && keyspaceOf(s.Name) != keyspace || name != "" && s.Name != keyspace+"."+name
+	})
+	if keyspace != "" && len(ex.keyed)+len(ex.nonKeyed) == 0 {
+		return keel.NewError(keel.ErrUndeclared, keel.OutcomeNotApplied, keyspace+"/"+cmp.Or(name, "*"), "there is nothing to export; see keelctl state list")
+	}
+	topology, err := ex.Client.Topology(ctx)
+	ex.keyGroups = int(topology.GetKeyGroups())
+	ex.Total.Store(int64(ex.keyGroups * len(ex.keyed)))
+	return err
+}
+
+// JSONLines writes the states with their declarations.
+func (ex *Exporter) JSONLines(ctx context.Context) error {
+	if err := ex.heading(heading{Keelstate: "export", Version: formatVersion}); err != nil {
+		return err
+	}
+	for _, d := range ex.keyed {
+		if err := ex.heading(heading{State: headingOf(d)}); err != nil {
+			return err
+		}
+		if err := ex.items(ctx, appendJSONItem, d); err != nil {
+			return err
+		}
+	}
+	for _, s := range ex.nonKeyed {
+		export := ex.operatorList
+		if s.Distribution == "" {
+			export = ex.broadcast
+		}
+		if err := export(ctx, s); err != nil {
+			return fmt.Errorf("exporting %s: %w", s.Name, err)
+		}
+	}
+	return ex.heading(heading{End: true})
+}
+
+// CSV writes one keyed state as a table, and returns the number of escaped cells.
+func (ex *Exporter) CSV(ctx context.Context, verbatim bool) (escaped int64, err error) {
+	if len(ex.keyed) != 1 {
+		return 0, invalid("--format", "CSV holds one keyed state; use jsonl")
+	}
+	if _, err := io.WriteString(ex.Out, csvHeader(ex.keyed[0])); err != nil {
+		return 0, err
+	}
+	w := csvWriter{verbatim: verbatim}
+	err = ex.items(ctx, w.appendItem, ex.keyed[0])
+	return w.escaped, err
+}
+
+func (ex *Exporter) heading(h heading) error {
+	encoder := json.NewEncoder(ex.Out)
+	encoder.SetEscapeHTML(false)
+	return encoder.Encode(h)
+}
+
+type itemFormat func([]byte, *keel.Declaration, keel.RawItem) ([]byte, error)
+
+func (ex *Exporter) item(format itemFormat, d *keel.Declaration, it keel.RawItem) (err error) {
+	if ex.line, err = format(ex.line[:0], d, it); err != nil {
+		return err
+	}
+	ex.Exported.Add(1)
+	_, err = ex.Out.Write(ex.line)
+	return err
+}
+
+func (ex *Exporter) items(ctx context.Context, format itemFormat, d keel.Declaration) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	patience, before := cmp.Or(ex.Patience, math.MaxInt64), ex.Done.Load()
+	stalled := time.AfterFunc(patience, func() {
+		cancel(keel.NewError(keel.ErrUnavailable, keel.OutcomeNotApplied, "", fmt.Sprintf("no record came for %v; see keelctl cluster status", patience)))
+	})
+	defer stalled.Stop()
+	err := ex.Client.Raw(d).Each(ctx, func(it keel.RawItem) error {
+		stalled.Stop() // a slow reader of the output does not count
+		defer stalled.Reset(patience)
+		g, err := keygroup.GroupOfKey(d.KeyType, it.Key, ex.keyGroups)
+		ex.Done.Store(before + int64(g))
+		return cmp.Or(err, ex.item(format, &d, it))
+	})
+	if err != nil {
+		return fmt.Errorf("exporting %s/%s: %w", d.Keyspace, d.Name, cmp.Or(context.Cause(ctx), err))
+	}
+	ex.Done.Store(before + int64(ex.keyGroups))
+	return nil
+}
