@@ -60,7 +60,7 @@ func TestTurnTLSOn(t *testing.T) {
 	run("broadcast put k.rules 1 --key a")
 	as("viewer")
 	file := filepath.Join(dir, "k.jsonl")
-	run("export --file", file) // only what the role may read
+	run("export", "--file", file) // only what the role may read
 	as("loader")
 	run("import", file, "copy")
 	if got := run("value get copy v --key a -o raw") + run("broadcast get copy.rules --key a -o raw"); got != "before1" {

@@ -33,6 +33,9 @@ func newJSONReader(in io.Reader, export bool) (*jsonReader, error) {
 func (r *jsonReader) advance() error {
 	line, err := r.lines.Next()
 	if errors.Is(err, io.EOF) && r.export {
+		if r.line.Line == 0 {
+			return errors.New("the input is empty; check that the export succeeded")
+		}
 		return fmt.Errorf(`the export is incomplete: it stops after line %d, without {"end":true}; copy or export it again`, r.line.Line)
 	}
 	if err != nil {
