@@ -115,7 +115,8 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	if err != nil {
 		return
 	}
-	ch <- prometheus.MustNewConstMetric(readyDesc, prometheus.GaugeValue, b2f(st.Ready))
+	ready, _ := c.node.Ready()
+	ch <- prometheus.MustNewConstMetric(readyDesc, prometheus.GaugeValue, b2f(ready))
 	ch <- prometheus.MustNewConstMetric(revisionDesc, prometheus.GaugeValue, float64(st.Revision))
 	ch <- prometheus.MustNewConstMetric(diskLowDesc, prometheus.GaugeValue, b2f(c.node.disk.low.Load()))
 	ch <- prometheus.MustNewConstMetric(diskHungDesc, prometheus.GaugeValue, b2f(c.node.disk.hung.Load()))

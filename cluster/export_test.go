@@ -322,3 +322,18 @@ func (n *Node) GrowLogTail(id base.GroupID, entries uint64) error {
 	}
 	return nil
 }
+
+// HoldOpenings keeps the node from starting replicas until release is called.
+func (n *Node) HoldOpenings() (release func()) {
+	for range cap(n.opening) {
+		n.opening <- struct{}{}
+	}
+	return func() {
+		for range cap(n.opening) {
+			<-n.opening
+		}
+	}
+}
+
+// AgeSplit makes the split that created a shard an hour old.
+func (n *Node) AgeSplit(child base.GroupID) { n.splitOff.Store(child, time.Now().Add(-time.Hour)) }

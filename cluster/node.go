@@ -53,6 +53,8 @@ type Node struct {
 	opening chan struct{}
 	// handovers holds the token of withHandovers.
 	handovers chan struct{}
+	// splitOff maps a shard's id to the time.Time of its noteSplit.
+	splitOff sync.Map
 
 	disk      diskWatch
 	backup    *backup.Manager

@@ -83,6 +83,8 @@ type replica struct {
 	followerIndex   *raftgroup.FollowerIndex
 	// lastStore is the highest number that NextStore has given.
 	lastStore atomic.Uint64
+	// movedIn says that this process created the replica, as the target of a move.
+	movedIn bool
 }
 
 const (
@@ -95,6 +97,7 @@ const (
 // and is not started.
 func (n *Node) openReplica(rec *meta.Shard, self meta.Replica) (_ *replica, err error) {
 	r := &replica{node: n, generation: self.Generation, birth: rec.Birth, declaring: make(chan struct{}, 1),
+		movedIn: self.Role == meta.RoleLearner && self.Generation > n.Identity().Replicas[rec.ID],
 		ticking: make(chan struct{}, 1), Group: raftgroup.Group{ID: rec.ID, Replica: self.ReplicaID},
 		rng: keygroup.Range{Lo: keygroup.Group(rec.Lo), Hi: keygroup.Group(rec.Hi)},
 		dir: filepath.Join(n.shardDir(rec.ID), fmt.Sprintf("%d", self.Generation))}

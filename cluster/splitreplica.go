@@ -49,6 +49,7 @@ func (r *replica) hashFiles() error {
 // keepForChild is the machine's OnSplit.
 func (r *replica) keepForChild(s raftfsm.Split) error {
 	r.SpreadCommit()
+	r.noteSplit(s.Child)
 	err := r.node.withHandovers(r.Ctx, func() error {
 		return handover.Keep(r.node.opts.DataDir, r.node.splitDir(s.Child), r.machine)
 	})

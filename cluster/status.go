@@ -25,7 +25,7 @@ func (n *Node) NodeStatus(context.Context) (*NodeStatus, error) {
 	st := &NodeStatus{Cluster: id.Cluster, Version: Version, Engine: id.Engine, Uptime: time.Since(n.started),
 		Node: NodeInfo{ID: id.Node, RaftAddr: n.RaftAddr(), GRPCAddr: n.opts.GRPCAddr, HTTPAddr: n.opts.HTTPAddr, Zone: n.opts.Zone, Alive: true}}
 	st.Supports, st.DataVersion, st.Boots = n.versions(), id.Version, n.witness.status()
-	st.Ready, st.NotReadyReason = n.Ready()
+	st.Ready, st.NotReadyReason = n.readiness(false)
 	if v, err := n.metaView(); err == nil {
 		st.Revision = v.Revision()
 		if rec := v.Node(id.Node); rec != nil {
@@ -130,7 +130,11 @@ func (r *replica) ready() string {
 // Ready says whether this node can serve what it hosts, and why not. A node that
 // was ready stays so whatever becomes of others; one that restarts is ready when it
 // has caught up with the shards that have a leader.
-func (n *Node) Ready() (bool, string) {
+// It also stays ready while a split or move starts a replica here, which NodeStatus
+// does wait for.
+func (n *Node) Ready() (bool, string) { return n.readiness(true) }
+
+func (n *Node) readiness(exceptArriving bool) (bool, string) {
 	n.mu.Lock()
 	draining, closed := n.mu.draining, n.mu.closed
 	n.mu.Unlock()
@@ -153,26 +157,13 @@ func (n *Node) Ready() (bool, string) {
 	if founding(v) && len(v.Shards()) == 0 {
 		return false, "the cluster is being founded"
 	}
-	for _, rec := range v.Shards() {
-		for _, rep := range rec.Replicas {
-			if rep.Node != n.opts.NodeID || rep.Role == meta.RoleLearner { // a learner is moving in or out
-				continue
-			}
-			n.mu.Lock()
-			r := n.mu.replicas[rec.ID]
-			n.mu.Unlock()
-			if r == nil {
-				return false, fmt.Sprintf("replica of %s is not started yet", rec.ID)
-			}
-			if r.generation < rep.Generation {
-				return false, fmt.Sprintf("replica of %s is being replaced", rec.ID)
-			}
-			if why := r.ready(); why != "" {
-				return false, why
-			}
+	why := n.unreadyReplica(v, exceptArriving)
+	if why != "" { // a merge or move may have removed the replica since v
+		if newer, err := n.metaView(); err == nil && newer.Revision() != v.Revision() {
+			why = n.unreadyReplica(newer, exceptArriving)
 		}
 	}
-	return true, ""
+	return why == "", why
 }
 
 // whyNoMetadata says in words what a node waits for that has no copy of the
