@@ -37,7 +37,15 @@ PROTOC_GEN_GO_GRPC := google.golang.org/grpc/cmd/protoc-gen-go-grpc@v1.6.0
 rocksdb_shim = $(if $(shell grep -s 'define ROCKSDB_MAJOR 9' /usr/include/rocksdb/version.h), -I$(CURDIR)/build/rocksdb9)
 export CGO_CFLAGS ?= -O2 -g$(rocksdb_shim)
 
-release_dir := $(CURDIR)/.deps/rocksdb-release
+# Checkouts that link to one .deps get the same flags, and so share Go's build cache.
+release_dir := $(or $(realpath .deps),$(CURDIR)/.deps)/rocksdb-release
+# The directory holds only librocksdb.a, so that -lrocksdb (in grocksdb and in
+# engine/rocks) links it statically. NDEBUG as in the library itself: the
+# headers must agree with it.
+release_env := CGO_ENABLED=1 \
+  CGO_CFLAGS="-O2 -g -I$(release_dir)/include" \
+  CGO_CXXFLAGS="-O2 -g -DNDEBUG -I$(release_dir)/include" \
+  CGO_LDFLAGS="-O2 -g -L$(release_dir)/lib"
 release_made := $(wildcard $(release_dir)/stamp)
 ifeq ($(ROCKSDB),auto)
   rocksdb := $(if $(release_made),release,debian)
@@ -48,13 +56,7 @@ ifeq ($(rocksdb),release)
   ifeq ($(release_made),)
     $(if $(filter build bench node,$(MAKECMDGOALS)),$(error ROCKSDB=release needs `make rocksdb-release` first))
   endif
-  # The directory holds only librocksdb.a, so that -lrocksdb (in grocksdb and in
-  # engine/rocks) links it statically. NDEBUG as in the library itself: the
-  # headers must agree with it.
-  rocksdb_env := CGO_ENABLED=1 \
-    CGO_CFLAGS="-O2 -g -I$(release_dir)/include" \
-    CGO_CXXFLAGS="-O2 -g -DNDEBUG -I$(release_dir)/include" \
-    CGO_LDFLAGS="-O2 -g -L$(release_dir)/lib"
+  rocksdb_env := $(release_env)
 else ifeq ($(rocksdb),debian)
   rocksdb_env := CGO_ENABLED=1
 else
@@ -106,6 +108,18 @@ harness: deps
 
 rocksdb-release: deps ## build and cache RocksDB without assertions in .deps (about 9 minutes)
 	@JOBS=$(JOBS) build/rocksdb-release.sh
+
+.PHONY: dist install test-packages
+dist: rocksdb-release ## write a .tar.gz and a .deb to dist/: VERSION= (docs/install.md)
+	@build/deps.sh dpkg-dev
+	@GO="$(GO)" build/packagetools.sh nfpm
+	@GO="$(GO)" $(release_env) build/package.sh dist
+
+install: rocksdb-release ## install the release build: PREFIX=/usr/local DESTDIR=
+	@GO="$(GO)" $(release_env) build/package.sh install
+
+test-packages: deps ## test the packages, make install and the Helm chart outside the checkout
+	@$(runtests) -stages packages
 
 check: build ## build, lint and the fast unit tests, for everyday work
 	@$(runtests) -stages checks,fast
@@ -217,4 +231,4 @@ vet: deps ## go vet
 	$(GO) vet ./...
 
 clean: ## remove binaries and the demo's leavings (keeps .deps and a played-with cluster)
-	rm -rf bin .demo coverage.out
+	rm -rf bin dist .demo coverage.out

@@ -2,10 +2,16 @@ package buildinfo
 
 import "runtime/debug"
 
+// release is set by the linker in packaged builds, and overrides the recorded version.
+var release string
+
 // Version returns the module version that the Go tool recorded in this binary: a
 // release tag, or a pseudo-version that contains the commit. It is "devel" if the
 // build recorded none.
 func Version() string {
+	if release != "" {
+		return release
+	}
 	info, _ := debug.ReadBuildInfo()
 	return versionOf(info)
 }

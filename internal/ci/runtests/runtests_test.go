@@ -291,7 +291,7 @@ func TestChoose(t *testing.T) {
 		want string
 	}{
 		{options{}, "unit meta crash compat chaos demo checks race"},
-		{options{long: true}, "checks unit race meta crash compat chaos demo rescale fuzz"},
+		{options{long: true}, "checks unit race meta crash compat chaos demo rescale packages fuzz"},
 		{options{stages: "race,unit"}, "unit race"},
 		{options{stages: "fuzz"}, "fuzz"},
 		{options{stages: "units"}, `there is no stage "units"`},

@@ -60,6 +60,7 @@ func stages() []stage {
 		{"chaos", "simulated clusters, and real ones under faults", 12 * time.Minute, true, runChaos, nil},
 		{"demo", "three nodes, the flights job, a killed leader", 6 * time.Minute, true, runDemo, nil},
 		{"rescale", "rescale operations with a fault at every step", 60 * time.Minute, false, runRescale, nil},
+		{"packages", "the packages and the Helm chart, outside the checkout", 45 * time.Minute, false, runPackages, nil},
 		{"fuzz", "each fuzz target for a while", 60 * time.Minute, false, runFuzz, nil},
 	}
 }

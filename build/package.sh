@@ -1,0 +1,116 @@
+#!/bin/sh
+# Builds the release and packages or installs it (docs/install.md). Run it through
+# `make dist` or `make install`, which provide the release RocksDB.
+set -eu
+cd "$(dirname "$0")/.."
+umask 022
+go=${GO:-go}
+
+fail() { echo "package: $*" >&2; exit 2; }
+
+# A tagged commit has the tag's version. Later commits sort after it, by date.
+git_version() {
+    git rev-parse -q --verify HEAD >/dev/null 2>&1 || { echo 0.0.0+devel; return; }
+    git describe --tags --match 'v[0-9]*' --exact-match 2>/dev/null && return
+    tag=$(git describe --tags --match 'v[0-9]*' --abbrev=0 2>/dev/null || echo 0.0.0)
+    TZ=UTC git log -1 --date=format-local:%Y%m%d%H%M%S --format="$tag+git%cd.%h"
+}
+version=${VERSION:-$(git_version)}
+version=${version#v}
+case $version in
+[!0-9]* | *[!0-9A-Za-z.+-]*) fail "VERSION must look like 1.2.0 or 1.2.0-rc1, not '$version'" ;;
+esac
+prefix=${PREFIX-/usr/local}
+case $prefix in
+*[\"\\%\$\|\&]*) fail "PREFIX must not contain any of \"\\%\$|&; choose another directory" ;;
+"~/"*) prefix=$HOME/${prefix#??} ;;
+/*) ;;
+"") fail "PREFIX is empty; name a directory, such as /usr/local" ;;
+*) prefix=$PWD/$prefix ;;
+esac
+
+arch=$("$go" env GOARCH)
+name=keelstate-$version-linux-$arch
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+tree=$work/$name
+share=$tree/share
+
+build_programs() {
+    echo "package: building version $version"
+    # The linker finds these archives before the shared libraries.
+    mkdir -p "$work/static" "$tree/bin"
+    for lib in snappy lz4 zstd z; do cp "$("${CXX:-g++}" -print-file-name="lib$lib.a")" "$work/static/"; done
+    flags="-s -w -X github.com/keelstate/keelstate/internal/buildinfo.release=v$version"
+    "$go" build -trimpath -ldflags "$flags -extldflags '-L$work/static'" -o "$tree/bin/keelstate-node" ./cmd/node
+    CGO_ENABLED=0 "$go" build -trimpath -ldflags "$flags" -o "$tree/bin/" ./cmd/keelctl ./cmd/keelstate-jepsen ./examples/flights
+}
+
+add_files() {
+    mkdir -p "$share/bash-completion/completions" "$share/zsh/site-functions" "$share/fish/vendor_completions.d"
+    for program in keelstate-node keelctl keelstate-jepsen; do
+        "$tree/bin/$program" completion bash >"$share/bash-completion/completions/$program"
+        "$tree/bin/$program" completion zsh >"$share/zsh/site-functions/_$program"
+        "$tree/bin/$program" completion fish >"$share/fish/vendor_completions.d/$program.fish"
+    done
+    build/manpages.sh "$tree/bin" "$share/man/man1" "$version"
+    build/licenses.sh "$tree/bin" "$share/doc/keelstate/licenses"
+    cp -R README.md CHANGELOG.md LICENSE docs "$share/doc/keelstate/"
+    install -D -m 644 -t "$share/keelstate" deploy/systemd/node.yaml
+    install -D -m 644 -t "$share/keelstate/monitoring" deploy/monitoring/*
+    install -D -m 644 -t "$share/keelstate/flights" examples/flights/testdata/*.csv examples/flights/testdata/PROVENANCE.md
+    cp -R deploy/helm "$share/keelstate/"
+    install -D -m 644 deploy/systemd/sysusers.conf "$tree/lib/sysusers.d/keelstate.conf"
+    mkdir -p "$tree/lib/systemd/system"
+    chmod -R u=rwX,go=rX "$tree"
+}
+
+# add_unit PREFIX
+add_unit() {
+    sed "s|/usr/bin/|$1/bin/|" deploy/systemd/keelstate.service >"$tree/lib/systemd/system/keelstate.service"
+}
+
+write_tar() {
+    add_unit /usr/local
+    tar -C "$work" --sort=name --owner=0 --group=0 --numeric-owner -czf "$work/$name.tar.gz" "$name"
+}
+
+write_deb() (
+    add_unit /usr
+    mv "$share/zsh/site-functions" "$share/zsh/vendor-completions"
+    cp -R deploy/deb "$work/debian"
+    nfpm=$PWD/.deps/bin/nfpm
+    cd "$work"
+    mv "$name" usr
+    : >debian/control # dpkg-shlibdeps requires the file
+    libraries=$(dpkg-shlibdeps -O usr/bin/keelstate-node)
+    # In Debian's order 1.0~rc1 comes before 1.0.
+    ARCH=$arch VERSION=$(echo "$version" | tr - '~') LIBRARIES=${libraries#*=} \
+        "$nfpm" package --config debian/nfpm.yaml --packager deb >/dev/null
+)
+
+case ${1:-} in
+install)
+    target=${DESTDIR:-}$prefix
+    mkdir -p "$target" && [ -w "$target" ] || fail "cannot write to $target; run as root or set PREFIX"
+    build_programs
+    add_files
+    add_unit "$prefix"
+    # tar replaces a running program, and leaves existing directories and links to them alone.
+    (cd "$tree" && find . -type f | tar -cf "$work/files.tar" -T -)
+    tar -C "$target" --no-same-owner -xf "$work/files.tar"
+    echo "package: installed in $target"
+    ;;
+dist)
+    build_programs
+    add_files
+    write_tar
+    write_deb
+    (cd "$work" && sha256sum -- *.tar.gz *.deb >SHA256SUMS)
+    mkdir -p dist
+    rm -f dist/keelstate-*.tar.gz dist/keelstate_*.deb
+    mv "$work"/*.tar.gz "$work"/*.deb "$work/SHA256SUMS" dist/
+    ls dist/*
+    ;;
+*) fail "run make dist or make install" ;;
+esac

@@ -1,0 +1,54 @@
+# docs/install.md explains how to install, secure and scale.
+
+# Build it from deploy/Dockerfile.
+image: keelstate:local
+imagePullSecrets: []
+
+# Changing this only starts or stops pods. Add and remove their nodes with keelctl.
+replicas: 3
+
+# Each node's memory budget is 3/4 of what remains of the memory limit after 256Mi.
+resources:
+  requests: {cpu: "1"}
+  limits: {memory: 2Gi}
+
+storage:
+  size: 20Gi
+  className: ""
+
+init:
+  # When a job runs `keelctl cluster init`: install, always or never.
+  when: install
+  # Such as ["--shards=8"] or ["--restore=CLUSTER/latest"].
+  args: []
+
+tls:
+  # A secret with ca.crt, gossip.key, and POD.crt and POD.key for each pod. Turns on TLS.
+  nodesSecret: ""
+  # A secret with an admin's ca.crt, tls.crt and tls.key, for the init job and the admin pod.
+  adminSecret: ""
+
+objectStore:
+  # s3://bucket/prefix. Checkpoints need it.
+  url: ""
+  endpoint: ""
+  region: ""
+  # A secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty: use the service account's role.
+  credentialsSecret: ""
+
+# An idle pod in which to run keelctl.
+adminPod: true
+
+# Other settings of docs/config.md, such as `checkpoint-interval: 10m`.
+settings: {}
+
+ports: {grpc: 7401, raft: 7411, gossip: 7421, http: 7431}
+clusterDomain: cluster.local
+# Keep it above the setting drain-timeout.
+terminationGracePeriodSeconds: 45
+# Set it to false to try the chart on fewer machines than replicas.
+onePodPerMachine: true
+serviceAccountName: ""
+podAnnotations: {}
+nodeSelector: {}
+tolerations: []
