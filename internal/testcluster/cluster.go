@@ -268,8 +268,12 @@ func (c *Cluster) WaitReady() {
 	c.T.Helper()
 	c.Eventually("every running node is ready", func() error {
 		for _, i := range c.Running() {
-			if ok, why := c.Node(i).Ready(); !ok {
-				return fmt.Errorf("node %s: %s", ID(i), why)
+			st, err := c.Node(i).NodeStatus(context.Background())
+			if err != nil {
+				return err
+			}
+			if !st.Ready {
+				return fmt.Errorf("node %s: %s", ID(i), st.NotReadyReason)
 			}
 		}
 		return nil

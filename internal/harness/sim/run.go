@@ -276,8 +276,12 @@ func (w *world) whole() bool {
 		if n == nil {
 			return false
 		}
-		if ok, why := n.Ready(); !ok {
-			w.trace.note("node %s is not ready: %s", name(i), why)
+		st, err := n.NodeStatus(context.Background())
+		if err != nil {
+			return false
+		}
+		if !st.Ready {
+			w.trace.note("node %s is not ready: %s", name(i), st.NotReadyReason)
 			return false
 		}
 	}
