@@ -53,6 +53,8 @@ var applyCounters = []struct {
 	{gauge("keelstate_apply_requests_total", "Write requests decided at apply."), func(c *raftfsm.Counters) uint64 { return c.Requests }},
 	{gauge("keelstate_apply_replayed_total", "Requests answered with their first result."), func(c *raftfsm.Counters) uint64 { return c.Replayed }},
 	{gauge("keelstate_apply_mutations_total", "Mutations applied."), func(c *raftfsm.Counters) uint64 { return c.Mutations }},
+	{gauge("keelstate_join_probes_total", "Join mutations run, each with at most one scan."), func(c *raftfsm.Counters) uint64 { return c.Joins }},
+	{gauge("keelstate_join_records_total", "Records in those join mutations."), func(c *raftfsm.Counters) uint64 { return c.JoinRecords }},
 	{gauge("keelstate_apply_batches_total", "Engine batches written."), func(c *raftfsm.Counters) uint64 { return c.Batches }},
 	{gauge("keelstate_apply_batch_bytes_total", "Bytes of engine batches."), func(c *raftfsm.Counters) uint64 { return c.BatchBytes }},
 }

@@ -20,5 +20,7 @@ func (m *Machine) applyMutation(mu *state.Mutation, stamp state.Stamp) error {
 	before := len(m.tx.Batch().Bytes())
 	err := m.layout.Apply(m.tx, d, mu, stamp)
 	m.joined += len(m.tx.Batch().Bytes()) - before
+	m.counts.joins++
+	m.counts.joinRecords += uint64(len(mu.Elements))
 	return err
 }

@@ -10,6 +10,8 @@ import (
 // Counters are totals since the machine was opened.
 type Counters struct {
 	Entries, Skipped, Requests, Replayed, Mutations, Batches, BatchBytes, BatchOps uint64
+	// Joins counts the join mutations that ran, and JoinRecords their records.
+	Joins, JoinRecords uint64
 	// Refused counts refused requests by reason.
 	Refused map[base.Reason]uint64
 }
@@ -17,6 +19,7 @@ type Counters struct {
 // counts collects on the apply goroutine between commits.
 type counts struct {
 	entries, skipped, requests, replayed, mutations uint64
+	joins, joinRecords                              uint64
 	refused                                         map[base.Reason]uint64
 }
 
@@ -48,6 +51,8 @@ func (s *totals) add(c *counts, b *engine.Batch) {
 	t.Requests += c.requests
 	t.Replayed += c.replayed
 	t.Mutations += c.mutations
+	t.Joins += c.joins
+	t.JoinRecords += c.joinRecords
 	t.Batches++
 	t.BatchBytes += uint64(len(b.Bytes()))
 	t.BatchOps += uint64(b.Len())
