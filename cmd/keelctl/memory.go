@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"math"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
@@ -34,12 +35,19 @@ are a part of block-cache, and the pools after go-heap are parts of that.`,
 				columns = []string{"node", "shard", "pool", "state", "bytes", "error"}
 			}
 			out := a.list("MemoryPool", columns...)
+			var silent []string
 			for _, p := range reply.GetPools() {
+				if p.GetError() != "" {
+					silent = append(silent, p.GetNode())
+				}
 				if err := out.Add(memoryRecord(p, req.ByShard)); err != nil {
 					return err
 				}
 			}
-			return out.End()
+			if err := out.End(); err != nil || len(silent) == 0 {
+				return err
+			}
+			return &unhealthy{"no answer from " + strings.Join(silent, ", ") + "; see `keelctl cluster status`"}
 		},
 	}
 	c.Flags().BoolVar(&req.ByShard, "by-shard", false, "show what each shard and state holds")

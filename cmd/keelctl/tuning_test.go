@@ -40,3 +40,11 @@ func TestSwitchesChangeLive(t *testing.T) {
 		}
 	}
 }
+
+func TestMemoryOfAStoppedNodeIsAFailure(t *testing.T) {
+	c := cluster.New(t, cluster.Options{})
+	c.Stop(2)
+	if code, _, stderr := keelctl(c.Endpoints()[0], "node", "memory", "n3"); code != exitUnhealthy || !strings.Contains(stderr, "no answer from n3") {
+		t.Errorf("exit %d: %s", code, stderr)
+	}
+}
