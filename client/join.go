@@ -5,11 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/keelstate/keelstate/api/keelstatepb"
 	"github.com/keelstate/keelstate/internal/joinfmt"
-	"github.com/keelstate/keelstate/keygroup"
 )
 
 // JoinKind says which records get a row while they have no partner.
@@ -44,7 +41,8 @@ func DeclareJoin[L, R any](ctx context.Context, k *Keyspace, name string, kind J
 	return &Join[L, R]{state, kind, left, right}, nil
 }
 
-// In returns the join within a namespace, such as a window.
+// In returns the join within a namespace, such as a window. Its records may go to any Joiner
+// of the join.
 func (j *Join[L, R]) In(namespace string) *Join[L, R] {
 	return &Join[L, R]{j.state.In(namespace), j.kind, j.left, j.right}
 }
@@ -56,6 +54,7 @@ func (j *Join[L, R]) Clear(ctx context.Context, key any) (Token, error) {
 
 // JoinRecord is an input of a join.
 type JoinRecord struct {
+	state          *Map[[]byte, []byte] // with the record's namespace
 	key, value     any
 	encoded        []byte
 	right, retract bool
@@ -64,13 +63,17 @@ type JoinRecord struct {
 }
 
 // Left is a record of the left stream.
-func (j *Join[L, R]) Left(key any, value L) JoinRecord { return joinRecord(key, j.left, value, false) }
+func (j *Join[L, R]) Left(key any, value L) JoinRecord {
+	return joinRecord(j.state, key, j.left, value, false)
+}
 
 // Right is a record of the right stream.
-func (j *Join[L, R]) Right(key any, value R) JoinRecord { return joinRecord(key, j.right, value, true) }
+func (j *Join[L, R]) Right(key any, value R) JoinRecord {
+	return joinRecord(j.state, key, j.right, value, true)
+}
 
-func joinRecord[T any](key any, codec Codec[T], value T, right bool) JoinRecord {
-	r := JoinRecord{key: key, value: value, right: right}
+func joinRecord[T any](state *Map[[]byte, []byte], key any, codec Codec[T], value T, right bool) JoinRecord {
+	r := JoinRecord{state: state, key: key, value: value, right: right}
 	if r.encoded, r.err = encodeValue(codec, "value", value); len(r.encoded) > joinfmt.MaxRecordBytes {
 		r.err = tooLarge("value", fmt.Sprintf("%d bytes, at most %d in a join", len(r.encoded), joinfmt.MaxRecordBytes))
 	}
@@ -97,74 +100,11 @@ func (r JoinRecord) toWire(kind JoinKind) *keelstatepb.JoinRecord {
 
 // JoinRow is one change of a join's result.
 type JoinRow[L, R any] struct {
-	Key any
+	Key       any
+	Namespace Namespace
 	// Left or Right is nil in the row of a record without a partner.
 	Left  *L
 	Right *R
 	// Retract says that this takes back an equal earlier row.
 	Retract bool
-}
-
-// emitPage delivers the rows of a page from *next on, and counts them there.
-func (j *Join[L, R]) emitPage(key, encoded []byte, next *int, emit func(JoinRow[L, R]) error) (more bool, err error) {
-	var page keelstatepb.JoinPage
-	if err := proto.Unmarshal(encoded, &page); err != nil {
-		return false, newError(ErrCorrupt, OutcomeNotApplied, "the state has a map entry that no join has written: "+err.Error())
-	}
-	var row JoinRow[L, R]
-	if row.Key, err = keygroup.Decode(j.state.decl.KeyType, key); err != nil {
-		return false, err
-	}
-	for ; *next < len(page.Rows); *next++ {
-		w := page.Rows[*next]
-		if row.Left, err = decodeSide(j.left, w.Left); err != nil {
-			return false, err
-		}
-		if row.Right, err = decodeSide(j.right, w.Right); err != nil {
-			return false, err
-		}
-		row.Retract = w.Retract
-		if err := emit(row); err != nil {
-			return false, err
-		}
-	}
-	return page.More, nil
-}
-
-func decodeSide[T any](codec Codec[T], b []byte) (*T, error) {
-	if b == nil {
-		return nil, nil
-	}
-	v, err := decodeValue(codec, b)
-	return &v, err
-}
-
-// Recover delivers and removes the rows that a crashed Joiner has left in this namespace. It
-// scans the whole state. No Joiner may run meanwhile.
-func (j *Join[L, R]) Recover(ctx context.Context, emit func(JoinRow[L, R]) error) error {
-	c, d := j.state.client, j.state.decl
-	if err := c.Ready(ctx); err != nil {
-		return err
-	}
-	req := &keelstatepb.ScanRequest{State: d.ID, FilterNamespace: true, Namespace: j.state.namespace}
-	for item, err := range c.scanGroups(atLeader(ctx), req, keygroup.Range{Hi: keygroup.Group(c.topo.Load().table.M())}) {
-		if err != nil {
-			return err
-		}
-		userKey := item.GetEntry().GetUserKey()
-		if len(userKey) == 0 || userKey[0] != joinfmt.TagPage {
-			continue
-		}
-		if _, err := j.emitPage(item.GetKey(), item.GetEntry().GetValue(), new(int), emit); err != nil {
-			return err
-		}
-		key, err := keygroup.Decode(d.KeyType, item.GetKey())
-		if err == nil {
-			_, err = j.state.Remove(ctx, key, userKey)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }

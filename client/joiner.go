@@ -48,17 +48,21 @@ type Joiner[L, R any] struct {
 	emit    func(JoinRow[L, R]) error
 
 	keys           []*joinKey
-	byKey          map[string]*joinKey
+	byKey          map[joinKeyName]*joinKey
 	records, bytes int
 	due            time.Time
 	// width is how many keys are sent at once.
 	width int
 }
 
+type joinKeyName struct {
+	key, namespace string
+	void           bool
+}
+
 // joinKey has the waiting records of one key.
 type joinKey struct {
-	key     any
-	encoded []byte
+	joinCell
 	records []JoinRecord
 	limit   int // of records under one ticket
 	joinTicket
@@ -77,7 +81,7 @@ func (j *Join[L, R]) Joiner(o JoinOptions, emit func(JoinRow[L, R]) error) *Join
 	o.MaxRecords = min(cmp.Or(o.MaxRecords, 1000), joinfmt.MaxRecords)
 	o.MaxBytes = min(cmp.Or(o.MaxBytes, 1<<20), 4<<20)
 	o.MaxDelay = cmp.Or(o.MaxDelay, 10*time.Millisecond)
-	return &Joiner[L, R]{join: j, options: o, emit: emit, byKey: map[string]*joinKey{}}
+	return &Joiner[L, R]{join: j, options: o, emit: emit, byKey: map[joinKeyName]*joinKey{}}
 }
 
 // Add takes a record, after a Flush if the batch is full or due. On an error the record
@@ -86,7 +90,10 @@ func (j *Joiner[L, R]) Add(ctx context.Context, r JoinRecord) error {
 	if t, ok := ctx.Value(eventTimeKey{}).(time.Time); ok && r.eventTimeMs == nil {
 		r = r.At(t)
 	}
-	cl := j.join.state.cell(r.key)
+	if r.state == nil || r.state.decl.ID != j.join.state.decl.ID {
+		return invalid("record", "it is not of this join; make it with the join's Left or Right")
+	}
+	cl := r.state.cell(r.key)
 	if err := cmp.Or(r.err, cl.err); err != nil {
 		return err
 	}
@@ -99,14 +106,15 @@ func (j *Joiner[L, R]) Add(ctx context.Context, r JoinRecord) error {
 		}
 		j.due = time.Now().Add(j.options.MaxDelay)
 	}
-	k := j.byKey[string(cl.key)]
+	name := joinKeyName{string(cl.key), string(cl.namespace.GetValue()), cl.namespace == nil}
+	k := j.byKey[name]
 	if k == nil {
-		k = &joinKey{encoded: bytes.Clone(cl.key), limit: joinfmt.MaxRecords}
+		k = &joinKey{joinCell: joinCell{state: r.state}, limit: joinfmt.MaxRecords}
 		var err error
-		if k.key, err = keygroup.Decode(cl.keyType, k.encoded); err != nil {
+		if k.key, err = keygroup.Decode(cl.keyType, bytes.Clone(cl.key)); err != nil {
 			return invalid("key", err.Error())
 		}
-		j.byKey[string(cl.key)], j.keys = k, append(j.keys, k)
+		j.byKey[name], j.keys = k, append(j.keys, k)
 		j.bytes += len(cl.key) + len(cl.namespace.GetValue())
 	}
 	r.encoded = bytes.Clone(r.encoded) // the caller may reuse its buffer
@@ -158,7 +166,7 @@ func (j *Joiner[L, R]) send(ctx context.Context, keys []*joinKey) error {
 			k.ticket, k.n = make([]byte, joinfmt.TicketBytes), min(k.limit, len(k.records))
 			_, _ = rand.Read(k.ticket) // never fails
 		}
-		m := j.join.state.mutation(k.key, keelstatepb.MutationOp_MUTATION_OP_JOIN, nil)
+		m := k.state.mutation(k.key, keelstatepb.MutationOp_MUTATION_OP_JOIN, nil)
 		m.pb.Value = k.ticket
 		for _, r := range k.records[:k.n] {
 			m.pb.Records, m.bytes = append(m.pb.Records, r.toWire(j.join.kind)), m.bytes+len(r.encoded)
@@ -208,7 +216,7 @@ func (j *Joiner[L, R]) deliver(ctx context.Context, keys []*joinKey) error {
 		}
 		reads, pages := j.join.state.client.ReadBatch(), make([]*Future[[]byte], len(keys))
 		for i, k := range keys {
-			pages[i] = j.join.state.Queue(reads, k.key, joinfmt.PageKey(k.ticket, k.page))
+			pages[i] = k.state.Queue(reads, k.key, joinfmt.PageKey(k.ticket, k.page))
 		}
 		if err := reads.Do(ctx); err != nil {
 			return err
@@ -230,7 +238,7 @@ func (j *Joiner[L, R]) deliverPage(k *joinKey, page *Future[[]byte]) error {
 		return newError(ErrNotFound, OutcomeUnknown, fmt.Sprintf(
 			"the rows of key %q were removed before they were delivered; do not clear or recover a join while a Joiner runs", fmt.Sprint(k.key)))
 	}
-	more, err := j.join.emitPage(k.encoded, page.item.Value, &k.row, j.emit)
+	more, err := j.join.emitPage(k.joinCell, page.item.Value, &k.row, j.emit)
 	if err == nil {
 		k.page, k.row, k.delivered = k.page+1, 0, !more
 	}
@@ -246,7 +254,7 @@ func (j *Joiner[L, R]) acknowledge(ctx context.Context, keys []*joinKey) error {
 		for i := range pages {
 			pages[i] = joinfmt.PageKey(k.ticket, i)
 		}
-		b.Add(j.join.state.RemoveOp(k.key, pages...))
+		b.Add(k.state.RemoveOp(k.key, pages...))
 	}
 	if _, err := b.Commit(ctx); err != nil {
 		return err

@@ -212,7 +212,7 @@ func TestJoinSplitsLargeResultsAndRefusesOneRecordThatIsTooMuch(t *testing.T) {
 func TestJoinRefusesBadInput(t *testing.T) {
 	k := joinKeyspace(keeltest.New(t, keeltest.Options{}))
 	j := newJoined(t, k, keel.InnerJoin, 0)
-	for i, r := range []keel.JoinRecord{{}, j.Left("text", "a"), j.Left(1, "a").At(time.Time{}), j.Left(1, strings.Repeat("a", 2<<20))} {
+	for i, r := range []keel.JoinRecord{{}, newJoined(t, k, keel.LeftJoin, 0).Left(1, "a"), j.Left("text", "a"), j.Left(1, "a").At(time.Time{}), j.Left(1, strings.Repeat("a", 2<<20))} {
 		if err := j.joiner.Add(t.Context(), r); !errors.Is(err, keel.ErrInvalid) && !errors.Is(err, keel.ErrTooLarge) {
 			t.Errorf("record %d: %v", i, err)
 		}
@@ -227,4 +227,45 @@ func TestJoinRefusesBadInput(t *testing.T) {
 	_, err = j.Clear(t.Context(), 1)
 	j.must(err)
 	j.expect("+a/x")
+}
+
+func TestJoinRecordsKeepTheirWindow(t *testing.T) {
+	j := newJoined(t, joinKeyspace(keeltest.New(t, keeltest.Options{})), keel.InnerJoin, 0)
+	j.expect("+w/y", j.Right(1, "x"), j.In("").Left(1, "e"), j.In("w").Left(1, "w"), j.In("w").Right(1, "y"))
+	j.failAt = j.calls + 1
+	if err := j.send(j.In("w").Right(1, "z")); !errors.Is(err, errSink) {
+		t.Fatal(err)
+	}
+	var windows string
+	for range 2 {
+		j.must(j.Recover(t.Context(), func(row keel.JoinRow[string, string]) error {
+			name, _ := row.Namespace.Bytes()
+			windows += string(name)
+			return nil
+		}))
+	}
+	if windows != "w" {
+		t.Errorf("recovered rows of the windows %q", windows)
+	}
+}
+
+func TestARecordOfAnotherCodecDoesNotBlockAJoin(t *testing.T) {
+	k := joinKeyspace(keeltest.New(t, keeltest.Options{}))
+	j := newJoined(t, k, keel.InnerJoin, 0)
+	raw, err := keel.DeclareJoin(t.Context(), k, "j0-0", keel.InnerJoin, keel.Bytes, keel.Bytes)
+	j.must(err)
+	wantBytes := func(err error) {
+		t.Helper()
+		if bad := new(keel.JoinDecodeError); !errors.As(err, &bad) || string(*bad.Row.Right) != "\xff" {
+			t.Fatal(err)
+		}
+	}
+	wantBytes(j.send(raw.Right(1, []byte{0xFF}), j.Right(1, "x"), j.Left(1, "a")))
+	j.expect("+a/x")
+
+	wantBytes(j.send(j.Left(1, "b")))
+	j.joiner = j.Joiner(keel.JoinOptions{}, j.emit)
+	wantBytes(j.Recover(t.Context(), j.emit))
+	j.must(j.Recover(t.Context(), j.emit))
+	j.expect("+b/x")
 }
