@@ -80,7 +80,7 @@ func (a *app) certsNode() *cobra.Command {
 		Use: "node NODE-ID", Short: "Create the certificate directory of a node",
 		Example: "  keelctl certs node n1 --hosts n1.example.com,10.0.0.1",
 	})
-	c.Flags().StringSliceVar(&r.hosts, "hosts", []string{"localhost", "127.0.0.1", "::1"}, "names and IP addresses at which clients reach the node")
+	c.Flags().StringSliceVar(&r.hosts, "hosts", []string{"localhost", "127.0.0.1", "::1"}, "names and IP addresses at which clients reach the node; --overwrite keeps the old ones")
 	return c
 }
 
@@ -102,6 +102,7 @@ type certificateRequest struct {
 	hosts         []string
 	out, validFor string
 	overwrite     bool
+	keepHosts     bool // of the certificate that is replaced
 }
 
 // issuing completes a command that issues r.
@@ -109,6 +110,7 @@ func (a *app) issuing(r *certificateRequest, c *cobra.Command) *cobra.Command {
 	c.Args = cobra.ExactArgs(1)
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		r.id.Name = args[0]
+		r.keepHosts = r.id.Node && r.overwrite && !cmd.Flags().Changed("hosts")
 		return a.issue(a.caDir(cmd), r)
 	}
 	c.Flags().StringVar(&r.out, "out", "", "directory to write (default: the name, below the CA's directory)")
@@ -161,6 +163,15 @@ func (a *app) issue(caDir string, r *certificateRequest) error {
 	}
 	if files, _ := os.ReadDir(dir); len(files) > 0 && !r.overwrite {
 		return keel.NewError(keel.ErrConflict, keel.OutcomeNotApplied, "", dir+" is not empty; use --overwrite to renew its certificate, or choose another --out")
+	}
+	if r.keepHosts {
+		hosts, err := certs.Hosts(dir)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return usage(fmt.Errorf("cannot read the hosts of the old certificate (%w); give --hosts", err))
+		}
+		if len(hosts) > 0 {
+			r.hosts = hosts
+		}
 	}
 	if err := ca.Issue(dir, r.id, expires, r.hosts...); err != nil {
 		return err

@@ -36,6 +36,8 @@ func TestCertsCommands(t *testing.T) {
 		{"certs init", exitRefused, "never replaced"},
 		{"certs node n1", exitRefused, "--overwrite"},
 		{"certs node n1 --overwrite --hosts a.example,10.0.0.1", exitDone, "a.example"},
+		{"certs node n1 --overwrite -o jsonl", exitDone, `"hosts":["a.example","10.0.0.1"]`},
+		{"certs node new --overwrite", exitDone, "localhost"},
 		{"certs node n2 --hosts a.example:7401", exitUsage, "--hosts"},
 		{"certs node n2 --hosts a.example,", exitUsage, "--hosts"},
 		{"certs node ..", exitUsage, "not a valid name"},

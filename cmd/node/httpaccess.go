@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -12,6 +13,8 @@ import (
 )
 
 const maxHTTPConnections = 512
+
+const sendCertificate = "give your browser or HTTP client a certificate from keelctl certs client --admin, or --monitor for /metrics"
 
 // httpRule says who may use a route when TLS is on. A route without one is denied to all.
 type httpRule int
@@ -81,6 +84,10 @@ func (m *router) authorize(w http.ResponseWriter, r *http.Request, rule httpRule
 	}
 	switch {
 	case rule == forAnyone:
+	case errors.Is(err, certs.ErrPlaintext):
+		return deny(http.StatusUnauthorized, "the node requires TLS; use https:// and "+sendCertificate)
+	case errors.Is(err, certs.ErrNoCertificate):
+		return deny(http.StatusUnauthorized, "no client certificate was sent; "+sendCertificate)
 	case err != nil:
 		return deny(http.StatusUnauthorized, err.Error())
 	case rule == 0:

@@ -5,8 +5,10 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
+	"net/http"
 	"os"
 	"strings"
 	"testing"
@@ -43,6 +45,20 @@ func TestClientNamesCertificateProblems(t *testing.T) {
 	for _, address := range []string{n.grpcAddr(), n.node.RaftAddr(), n.conf.advertiseHTTP} {
 		if _, err := tls.Dial("tcp", address, old); err == nil {
 			t.Errorf("%s accepts TLS 1.2", address)
+		}
+	}
+}
+
+func TestHTTPRefusalNamesTheRemedy(t *testing.T) {
+	n := startSecureNode(t)
+	client := http.Client{Transport: &http.Transport{TLSClientConfig: n.tlsConfig("none"), DisableKeepAlives: true}}
+	for scheme, want := range map[string]string{"http": "use https:// and give your browser", "https": "was sent; give your browser"} {
+		r, err := client.Get(scheme + "://" + n.conf.advertiseHTTP + "/metrics")
+		noError(t, err)
+		body, err := io.ReadAll(r.Body)
+		noError(t, errors.Join(err, r.Body.Close()))
+		if r.StatusCode != http.StatusUnauthorized || !strings.Contains(string(body), want) {
+			t.Errorf("%s: %d %s", scheme, r.StatusCode, body)
 		}
 	}
 }

@@ -55,7 +55,7 @@ func (s *Store) Accept(nc net.Conn, protocols ...string) *Conn {
 		}
 		whole := replayConn{nc, io.MultiReader(bytes.NewReader(first), nc)}
 		if first[0] != tlsHandshakeRecord {
-			c.stream, c.refusal = whole, untrusted("the node requires TLS and the caller used plaintext; set --certs-dir to a directory written by keelctl certs")
+			c.stream, c.refusal = whole, ErrPlaintext
 			return nil
 		}
 		config := s.config(protocols)

@@ -16,6 +16,12 @@ func (e *Error) Error() string { return e.text }
 
 func untrusted(format string, args ...any) error { return &Error{fmt.Sprintf(format, args...)} }
 
+// The refusals of a caller that sent no certificate.
+var (
+	ErrPlaintext     = untrusted("the node requires TLS and the caller used plaintext; set --certs-dir to a directory written by keelctl certs")
+	ErrNoCertificate = untrusted("no client certificate was sent; create one with keelctl certs client, and set --certs-dir to its directory")
+)
+
 // verified is the result of checking a chain against one version of the directory.
 type verified struct {
 	identity *Identity
@@ -25,7 +31,7 @@ type verified struct {
 
 func (c *contents) verify(chain []*x509.Certificate, usage x509.ExtKeyUsage) (*verified, error) {
 	if len(chain) == 0 {
-		return nil, untrusted("no client certificate was sent; create one with keelctl certs client, and set --certs-dir to its directory")
+		return nil, ErrNoCertificate
 	}
 	leaf, intermediates := chain[0], x509.NewCertPool()
 	for _, cert := range chain[1:] {
@@ -63,12 +69,8 @@ func checkHost(leaf *x509.Certificate, host string) error {
 	if leaf.VerifyHostname(host) == nil {
 		return nil
 	}
-	hosts := slices.Clone(leaf.DNSNames)
-	for _, ip := range leaf.IPAddresses {
-		hosts = append(hosts, ip.String())
-	}
 	return untrusted("%s is valid for %.200q, not for %q; use one of those hosts, or add this one with keelctl certs node --hosts",
-		describe(leaf), strings.Join(hosts, ","), host)
+		describe(leaf), strings.Join(hostsOf(leaf), ","), host)
 }
 
 func checkIsNode(id *Identity) error {
