@@ -74,8 +74,11 @@ func (n *Node) replicaOf(g base.GroupID) (*replica, error) {
 		if _, err := n.founded(); err != nil {
 			return nil, err
 		}
-		return nil, &base.Error{Cause: base.ErrNoSuchShard, Group: &g, Ordinal: -1, LeaderHint: n.leaders.get(g),
-			Hint: "the node holds no replica of the shard; refresh the topology"}
+		hint := "the node holds no replica of the shard; refresh the topology"
+		if g == base.SystemGroup {
+			hint = `the request names no shard; give one, or set "route": true in State/Read or State/Write`
+		}
+		return nil, &base.Error{Cause: base.ErrNoSuchShard, Group: &g, Ordinal: -1, LeaderHint: n.leaders.get(g), Hint: hint}
 	case r.Raft == nil:
 		err := r.healthy()
 		return nil, err
