@@ -35,7 +35,10 @@ func TestRoutes(t *testing.T) {
 			t.Errorf("POST %s: %d", path, code)
 		}
 	}
-	for _, path := range []string{"/nothing", "/main.js", "/debug/pprof/", "/console/", "/console/uplot", "/console/uplot/", "/console/nothing.js"} {
+	if w := request(h, http.MethodGet, "/console/"); w.Code != http.StatusFound || w.Header().Get("Location") != "/" {
+		t.Errorf("GET /console/: %d %v", w.Code, w.Header())
+	}
+	for _, path := range []string{"/nothing", "/main.js", "/debug/pprof/", "/console/uplot", "/console/uplot/", "/console/nothing.js"} {
 		for _, method := range []string{http.MethodGet, http.MethodPost} {
 			if code := request(h, method, path).Code; code != http.StatusNotFound {
 				t.Errorf("%s %s: %d", method, path, code)

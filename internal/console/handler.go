@@ -52,6 +52,10 @@ func Handler(source func(context.Context) *Overview) http.Handler { return &hand
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	name := strings.TrimPrefix(r.URL.Path, "/console/")
+	if name == "" {
+		http.Redirect(w, r, "/", http.StatusFound)
+		return
+	}
 	if name == "/" {
 		name = "index.html"
 	}
