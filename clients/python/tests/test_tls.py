@@ -2,7 +2,7 @@ import shutil
 import tempfile
 from pathlib import Path
 
-from keelstate import INT64, STRING, Error, InvalidArgument
+from keelstate import INT64, STRING, InvalidArgument
 from support import CERTS_DIR, ENDPOINTS, ClusterTest, keelctl
 
 CA = Path(CERTS_DIR).parent
@@ -37,14 +37,14 @@ class TLS(ClusterTest):
                 value.get("k")
 
     def test_plaintext_is_refused(self):
-        with self.fails("unauthenticated", "requires TLS"):
+        with self.fails("unauthenticated", "requires TLS.*set certs_dir"):
             self.open(None)
 
     def test_cluster_of_another_ca_is_not_trusted(self):
         certs = issue("wary", "--admin")
         shutil.copy(self.foreign() / "ca.crt", certs)
-        with self.assertRaisesRegex(Error, "ca.crt"):
-            self.open(certs, timeout=1)
+        with self.fails("unauthenticated", "another CA.*ca.crt"):
+            self.open(certs)
 
     def test_renewed_certificate_is_loaded(self):
         certs = self.foreign()

@@ -74,7 +74,7 @@ func TestKillUnderThePythonClient(t *testing.T) {
 	c.found(3)
 	client := c.client()
 	checkSamples := writeSamples(t, client)
-	p.start(t, c, "test_codecs", "test_states", "test_retries", "test_interop")()
+	p.start(t, c, "test_codecs", "test_states", "test_misuse", "test_retries", "test_interop")()
 	t.Run("Go reads what Python wrote", checkSamples)
 	p.failOver(t, c, client)
 }

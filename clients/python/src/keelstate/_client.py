@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import Self
 
 from ._broadcast import Broadcast
-from ._codecs import Codec
+from ._codecs import Codec, check_codecs
 from ._connection import Connection
 from ._errors import invalid
 from ._keyspace import Keyspace
@@ -38,10 +38,12 @@ class Client:
         self._routed = Routed(self._connection, self._sessions)
 
     def keyspace(self, name: str, keys: Codec[K]) -> Keyspace[K]:
+        check_codecs(keys=keys)
         return Keyspace(self._routed, name, keys)
 
     def broadcast(self, name: str, keys: Codec[K], values: Codec[V]) -> Broadcast[K, V]:
         """Return a broadcast map. Its first write declares it."""
+        check_codecs(keys=keys, values=values)
         return Broadcast(self._connection, self._sessions, name, keys, values)
 
     def commit(self, *mutations: state_pb2.Mutation,

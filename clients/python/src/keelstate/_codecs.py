@@ -113,6 +113,8 @@ RAW_JSON = Codec("json", STRING.encode, STRING.decode)
 
 def tuple_of(*fields: Codec[Any]) -> Codec[tuple[Any, ...]]:
     """Return the codec of tuples with these fields."""
+    for field in fields:
+        check_codecs(fields=field)
     names = [field.type_name for field in fields]
     if not 1 <= len(names) <= 32 or set(names) - {"string", "int32", "int64", "bool", "bytes"}:
         raise invalid("a tuple has 1 to 32 fields of STRING, INT32, INT64, BOOL or BYTES")
@@ -129,3 +131,9 @@ def tuple_of(*fields: Codec[Any]) -> Codec[tuple[Any, ...]]:
         return value
 
     return Codec(f"tuple({','.join(names)})", encode, decode)
+
+
+def check_codecs(**arguments: object) -> None:
+    for field, codec in arguments.items():
+        if not isinstance(codec, Codec):
+            raise invalid(f"use a codec such as keelstate.INT64, not {reprlib.repr(codec)}", field)

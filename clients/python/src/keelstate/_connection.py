@@ -96,6 +96,7 @@ class Connection:
 
     def _retry(self, send: Callable[[Attempt], T], deadline: float, writes: bool) -> T:
         maybe_applied, pause, seconds = False, 0.01, _ATTEMPT_SECONDS
+        untrusted: set[str] = set()
         while True:
             try:
                 attempt = self._attempt(min(seconds, deadline - time.monotonic()))
@@ -114,6 +115,11 @@ class Connection:
                 continue
             if not (detail.retryable or detail.reason in _TRY_ANOTHER_NODE):
                 raise from_detail(detail, maybe_applied)
+            if detail.reason == "unauthenticated":
+                untrusted.add(attempt.address)
+                with self._lock:
+                    if untrusted.issuperset(self._addresses):
+                        raise from_detail(detail, maybe_applied)
             self.leave(attempt.address)
             if detail.reason == "deadline":
                 seconds *= 2  # a large message may need longer

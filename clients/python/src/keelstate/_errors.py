@@ -7,6 +7,13 @@ from google.protobuf import any_pb2, empty_pb2, unknown_fields
 from .v1 import common_pb2
 
 _STATUS_DETAILS = 3  # the field number of google.rpc.Status.details
+# gRPC reports a failed handshake as unavailable, with the cause only in its text.
+_TLS_HINTS = {
+    "wrong version number": "the node does not use TLS; leave out certs_dir, or turn on TLS at the node",
+    "certificate verify failed": "the node's certificate is from another CA or has expired; "
+                                 "check that ca.crt in certs_dir is the cluster's",
+    "is not in peer certificate": "use a host in the node's certificate, or see keelctl certs node --hosts",
+}
 
 
 class Error(Exception):
@@ -42,7 +49,10 @@ def invalid(message: str, field: str = "") -> InvalidArgument:
 def from_detail(detail: common_pb2.ErrorDetail, unknown: bool = False) -> Error:
     kinds = {"invalid_argument": InvalidArgument, "precondition_failed": PreconditionFailed}
     kind = OutcomeUnknown if unknown else kinds.get(detail.reason, Error)
-    return kind(detail.reason, "; ".join(filter(None, (detail.message, detail.hint))), detail.field)
+    message = "; ".join(filter(None, (detail.message, detail.hint)))
+    if detail.reason == "unauthenticated":
+        message = message.replace("--certs-dir", "certs_dir")
+    return kind(detail.reason, message, detail.field)
 
 
 def detail_of(error: Any, address: str) -> common_pb2.ErrorDetail:
@@ -56,6 +66,10 @@ def detail_of(error: Any, address: str) -> common_pb2.ErrorDetail:
     if code in ("permission_denied", "unauthenticated", "unimplemented"):
         reason = "unsupported" if code == "unimplemented" else code
         return common_pb2.ErrorDetail(reason=reason, message=message, outcome=common_pb2.OUTCOME_NOT_APPLIED)
+    for symptom, hint in _TLS_HINTS.items():
+        if symptom in message.lower().replace("_", " "):  # retryable at another node
+            return common_pb2.ErrorDetail(reason="unauthenticated", message=message, hint=hint,
+                                          outcome=common_pb2.OUTCOME_NOT_APPLIED, retryable=True)
     return common_pb2.ErrorDetail(
         reason="deadline" if code == "deadline_exceeded" else "unavailable",
         message=message, outcome=common_pb2.OUTCOME_UNKNOWN, retryable=True,

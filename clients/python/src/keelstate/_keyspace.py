@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any, Generic
 
-from ._codecs import Codec
+from ._codecs import Codec, check_codecs
 from ._errors import Error, invalid
 from ._routed import Routed
 from ._states import Fold, K, List, Map, R, U, V, Value, event_time_ms
@@ -48,6 +48,7 @@ class Keyspace(Generic[K]):
 
     def map(self, name: str, user_keys: Codec[U], values: Codec[V], *,
             ttl: TTL | None = None) -> Map[K, U, V]:
+        check_codecs(user_keys=user_keys)
         state = self._open(name, values, ttl, kind=common_pb2.STATE_KIND_MAP,
                            user_key_type=user_keys.type_name)
         return Map(self._api, state, self._keys, user_keys, values)
@@ -61,6 +62,7 @@ class Keyspace(Generic[K]):
     def aggregating(self, name: str, function: str, elements: Codec[V], result: Codec[R], *,
                     ttl: TTL | None = None) -> Fold[K, V, R]:
         """The functions are count, sum, min, max, mean, variance, distinct, quantiles(q,...) and topk(k)."""
+        check_codecs(elements=elements, result=result)
         expected = _RESULT_TYPES.get(function.partition("(")[0].strip(), elements.type_name)
         if result.type_name != expected:
             raise invalid(f"{function} returns {expected}, not {result.type_name}", "result")
@@ -84,6 +86,9 @@ class Keyspace(Generic[K]):
         return {d.name: d for d in reply.declarations if d.keyspace == self._name}
 
     def _open(self, name: str, values: Codec[Any], ttl: TTL | None, **wanted: Any) -> int:
+        check_codecs(values=values)
+        if not isinstance(ttl, TTL | None):
+            raise invalid(f"write it like keelstate.TTL(timedelta(seconds=30)), not {ttl!r}", "ttl")
         wanted.update(key_type=self._keys.type_name, value_type=values.type_name)
         if ttl is not None:
             wanted.update(ttl_ms=ttl.duration // _MILLISECOND, ttl_options=common_pb2.TtlOptions(
