@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -123,7 +124,9 @@ func writeBuffered(out io.Writer, write func(io.Writer) error) error {
 // writeWhole gives a file its name only when it is complete.
 func writeWhole(path string, write func(io.Writer) error) error {
 	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*.partial")
-	if err != nil {
+	if e, ok := errors.AsType[*os.PathError](err); ok {
+		return fmt.Errorf("cannot create a file in the directory %s: %w; create the directory or choose another", filepath.Dir(path), e.Err)
+	} else if err != nil {
 		return err
 	}
 	if err = cmp.Or(writeBuffered(f, write), f.Sync(), f.Close()); err == nil {

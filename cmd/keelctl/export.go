@@ -111,5 +111,8 @@ func (a *app) export(ctx context.Context, ex *bulk.Exporter, o exportFlags) (err
 	if err != nil || o.file == "-" {
 		return err
 	}
+	if o.format == "" {
+		a.prose("note: %s holds JSON Lines; for a spreadsheet, export one state to a .csv file", o.file)
+	}
 	return a.printDone("Export", record{{Name: "file", Value: o.file}, {Name: "records", Value: ex.Exported.Load()}, {Name: "escaped", Value: escaped}})
 }

@@ -131,7 +131,7 @@ func TestExportRoundTripKeepsEveryKind(t *testing.T) {
 	to.do("broadcast put k.rules --key limit 6")
 	to.expect(file, "import -", exitRefused, "already has another value")
 
-	to.expect(from.do("export k count"), "import - --id again", exitDone, "")
+	to.expect(from.do("export k count"), "import - --id again --append", exitDone, "")
 	to.same(to.do("aggregating get k count --key a -o raw"), "10")
 }
 

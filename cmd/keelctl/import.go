@@ -10,6 +10,7 @@ import (
 	"io"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -46,8 +47,12 @@ With NAME, each row or line is one record for that state. Without it, FILE is a
 JSON Lines export, and KEYSPACE gives its keyspace a new name.
 
 The progress is stored with the data. After a failure or a kill, repeat the
-command: no record is applied twice. The first bad line stops the import.`,
-		Example: `  keelctl import shop.jsonl.gz
+command: no record is applied twice. The first bad line stops the import.
+Give a file whose name is reused, such as a daily one, its own --id each time.
+
+Nothing is cleared first. A new import of an export stops at a list, reducing or
+aggregating state that has data, unless you give --append.`,
+		Example: `  keelctl import shop.jsonl.gz staging
   keelctl import orders.csv shop spent --key-column customer --value-column cents --kind reducing --function sum --value-type int64
   keelctl import users.jsonl shop users --key-column id --value-column . --kind value --value-type json`,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -59,8 +64,9 @@ command: no record is applied twice. The first bad line stops the import.`,
 	}
 	f := c.Flags()
 	f.StringVar(&o.format, "format", "", "jsonl or csv (default: by the file's name, else by its first character)")
-	f.StringVar(&o.importer.ID, "id", "", "name under which the progress is kept (default: the file's name without its directory)")
-	f.BoolVar(&o.importer.DryRun, "dry-run", false, "check the input and write nothing")
+	f.StringVar(&o.importer.ID, "id", "", "name under which the progress is kept (default: the file's name without its directory and .gz)")
+	f.BoolVar(&o.importer.DryRun, "dry-run", false, "check the records and write nothing; declarations and accumulators are not checked")
+	f.BoolVar(&o.importer.Append, "append", false, "add an export to list, reducing and aggregating states that have data")
 	f.StringVar(&o.eventTime, "event-time", "", "time of the records under a TTL in event time, as RFC 3339 or milliseconds (default: now)")
 	f.StringSliceVar(&o.columns.Key, "key-column", nil, "column or field of the key; several make a tuple (default key)")
 	f.StringSliceVar(&o.columns.UserKey, "user-key-column", nil, "the same for the user key of a map (default userKey)")
@@ -95,7 +101,7 @@ func (o *importFlags) check(cmd *cobra.Command, args []string) (err error) {
 	}
 	names := append(args, "", "")
 	o.state.Keyspace, o.state.Name = names[1], names[2]
-	o.importer.ID, o.importer.EventTime = cmp.Or(o.importer.ID, filepath.Base(args[0])), time.Now()
+	o.importer.ID, o.importer.EventTime = cmp.Or(o.importer.ID, strings.TrimSuffix(filepath.Base(args[0]), ".gz")), time.Now()
 	if o.format, err = fileFormat(o.format, args[0]); err == nil && given("event-time") {
 		o.importer.EventTime, err = parseEventTime("--event-time", o.eventTime)
 	}
@@ -125,6 +131,12 @@ func (a *app) runImport(cmd *cobra.Command, path string, o *importFlags) error {
 	im.Client, im.Patience, im.Note = a.client, patience, note
 	err = o.load(ctx, in)
 	stop()
+	switch {
+	case errors.Is(err, io.ErrUnexpectedEOF):
+		err = fmt.Errorf("%w: the input is truncated; copy or compress it again", err)
+	case errors.Is(err, bulk.ErrDeclaring) && errors.Is(err, keel.ErrInvalid) && o.state.Function != "" && !cmd.Flags().Changed("value-type"):
+		err = fmt.Errorf("%w; --value-type is string by default, so give int64 or float64 for numbers", err)
+	}
 	imported, skipped := im.Imported.Load(), im.Skipped.Load()
 	switch {
 	case err != nil && im.Wrote.Load():

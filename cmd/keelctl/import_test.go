@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"io"
+	"os"
 	"os/exec"
 	"strings"
 	"testing"
@@ -65,6 +66,61 @@ func TestImportContinuesAfterALineThatTheClusterRefused(t *testing.T) {
 	s.expect(good+`{"key":0,"accumulator":"bad"}`+"\n"+good, line, exitUnknown, "line 21: ")
 	s.expect(good+good, line, exitDone, "")
 	s.same(fmt.Sprint(strings.Count(s.do("export k n --format csv"), ",,2\n")), "20")
+}
+
+func TestImportRefusesRecordsBeforeImportedOnes(t *testing.T) {
+	t.Parallel()
+	s := newImportRig(t)
+	const line = "import - k sum"
+	s.expect("key,value\na,1\nb,bad\n", line, exitUnknown, "line 3")
+	s.expect("key,value\nb,7\nc,2\na,1\n", line, exitRefused, "earlier records stay")
+	s.expect("key,value\na,1\nb,7\n", line, exitDone, "")
+	s.expect("key,value\na,1\nc,2\nb,7\n", line, exitRefused, "state drop k sum")
+	s.expect("key,value\nb,7\na,1\n", line+" --dry-run", exitRefused, "has changed")
+	s.expect("key,value\na,1\nb,7\nc,2\n", line+" -o jsonl", exitDone, `"imported":1,"skipped":2`)
+}
+
+func TestImportOfAnExportAddsOnlyWithAppend(t *testing.T) {
+	t.Parallel()
+	s := newImportRig(t)
+	s.do("state declare k count --kind aggregating --function count")
+	for _, state := range []string{"list", "sum", "count"} {
+		s.expect("key,value\na,1\n", "import - k "+state+" --id rows", exitDone, "")
+		file := s.do("export k " + state)
+		s.expect(file, "import - --dry-run", exitRefused, "--append")
+		s.expect(file, "import -", exitRefused, "--append")
+		s.same(s.do("export k "+state), file)
+		s.expect(file, "import - --append -o jsonl", exitDone, `"imported":1`)
+		s.expect(file, "import -", exitDone, "imported before")
+	}
+}
+
+func TestImportAndExportNameTheRemedy(t *testing.T) {
+	t.Parallel()
+	s, dir := newShell(t, 1), t.TempDir()
+	const rows, line = "key,value\na,1.5\n", "import - k s --kind reducing --function sum"
+	says := func(line, want string) {
+		t.Helper()
+		if code, _, stderr := s.run(strings.NewReader(rows), line); code == exitDone || !strings.Contains(stderr, want) {
+			t.Errorf("%s: exit %d, want a failure with %q: %s", line, code, want, stderr)
+		}
+	}
+	says(line, "--value-type")
+	says(line+" --value-type int64", "line 2")
+	says(line+" --value-type float64", "state drop k s")
+	says("export k --file "+dir+"/no/a.jsonl", "directory "+dir+"/no:")
+	s.expect("", "export k --file "+dir+"/a.xlsx", exitDone, "holds JSON Lines")
+
+	s.expect(numberedRows(50), line+" --value-type int64", exitDone, "")
+	for name, target := range map[string]string{"a.csv": " k s", "a.jsonl": " copy"} {
+		file := dir + "/" + name + ".gz"
+		s.do("export k s --file " + file)
+		s.expect("", "import -o jsonl "+file+target, exitDone, `"id":"`+name+`"`)
+		for _, size := range []int64{120, 5} {
+			s.check(os.Truncate(file, size))
+			says("import "+file+target, "truncated")
+		}
+	}
 }
 
 // numberedRows gives row i the key i mod 50 and the value i.

@@ -13,6 +13,9 @@ import (
 	keel "github.com/keelstate/keelstate/client"
 )
 
+// ErrDeclaring marks a failure to declare a keyed state.
+var ErrDeclaring = errors.New("declaring")
+
 // Importer loads one input.
 type Importer struct {
 	// Client should have one session, so that a rollback stops the import.
@@ -25,11 +28,15 @@ type Importer struct {
 	Patience time.Duration
 	DryRun   bool
 	Note     func(string)
+	// Append lets Export add to list, reducing and aggregating states that have data.
+	Append bool
 
 	// Imported counts the records of this run, and Skipped those of earlier runs.
 	Imported, Skipped atomic.Int64
 	// Wrote says that this run has or may have written records.
 	Wrote atomic.Bool
+
+	needsEmpty bool // the input is an export, and Append is off
 }
 
 // wrote notes the outcome of a write and returns its error.
@@ -67,9 +74,11 @@ func (im *Importer) keyed(ctx context.Context, d keel.Declaration, open func(kee
 	if !im.DryRun {
 		declaring, cancel := step(ctx, im.Patience)
 		defer cancel()
-		name := d.Keyspace + "/" + d.Name
-		if d, _, err = im.Client.Declare(declaring, d); err != nil {
-			return fmt.Errorf("declaring %s: %w", name, err)
+		name, drop := d.Keyspace+"/"+d.Name, dropCommand(d)
+		if d, _, err = im.Client.Declare(declaring, d); errors.Is(err, keel.ErrConflict) {
+			return fmt.Errorf("%w %s: %w; if a failed import left the declaration, delete the state and its data with %s", ErrDeclaring, name, err, drop)
+		} else if err != nil {
+			return fmt.Errorf("%w %s: %w", ErrDeclaring, name, err)
 		}
 	}
 	if d.TTL != nil {
@@ -111,6 +120,7 @@ func (im *Importer) Export(ctx context.Context, in io.Reader, into string) error
 	if err != nil {
 		return err
 	}
+	im.needsEmpty = !im.Append
 	names := &renamer{into: into, seen: map[string]bool{}}
 	for err = r.readVersion(); err == nil; {
 		var h heading

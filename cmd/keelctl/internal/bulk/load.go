@@ -33,6 +33,7 @@ type entry struct {
 type chunk struct {
 	groups         map[keygroup.Group][]entry
 	records, bytes int
+	end            prefix // the input up to its last record
 }
 
 func (c *chunk) add(g keygroup.Group, it *keel.RawItem, e entry) {
@@ -53,7 +54,8 @@ type loader struct {
 	decl      keel.Declaration
 	keyGroups int
 	store     *markerStore
-	stored    markers // belongs to the goroutine that commits
+	stored    markers  // belongs to the goroutine that commits
+	earlier   position // the prefix that earlier runs completed
 }
 
 func (im *Importer) newLoader(ctx context.Context, d keel.Declaration) (*loader, error) {
@@ -67,6 +69,10 @@ func (im *Importer) newLoader(ctx context.Context, d keel.Declaration) (*loader,
 	if l.store, err = openMarkers(ctx, im.Client, d, im.ID, !im.DryRun); err != nil {
 		return nil, err
 	}
+	// The prefix is read first, so that the markers cover all of it.
+	if err := l.readPrefix(ctx); err != nil {
+		return nil, err
+	}
 	l.stored, err = l.store.read(ctx)
 	return l, err
 }
@@ -78,14 +84,26 @@ func (im *Importer) load(ctx context.Context, d keel.Declaration, next records) 
 		return err
 	}
 	var committing errgroup.Group
+	var sent prefix
 	err = l.read(next, maps.Clone(l.stored), func(c chunk) error {
 		if err := committing.Wait(); err != nil {
 			return err
 		}
+		complete := sent
+		if complete.count == 0 && c.records > 0 {
+			if err := l.refuseDoubling(ctx); err != nil {
+				return err
+			}
+		}
+		sent = c.end
+		committing.Go(func() error { return l.savePrefix(ctx, complete) })
 		committing.Go(func() error { return l.commit(ctx, c) })
 		return nil
 	})
-	if err = cmp.Or(committing.Wait(), err); err != nil || im.DryRun {
+	if err := committing.Wait(); err != nil {
+		return err
+	}
+	if err = cmp.Or(err, l.savePrefix(ctx, sent)); err != nil || im.DryRun {
 		return err
 	}
 	ctx, cancel := step(ctx, im.Patience)
@@ -116,6 +134,7 @@ func (l *loader) read(next records, unmatched markers, send func(chunk) error) e
 			return fmt.Errorf("line %d: %w", line, err)
 		}
 		positions[g] = positions[g].after(&it)
+		c.end.add(&it)
 		m, imported := unmatched[g]
 		if imported {
 			l.Skipped.Add(1)
@@ -127,22 +146,46 @@ func (l *loader) read(next records, unmatched markers, send func(chunk) error) e
 			c.add(g, &it, entry{mutation, it.Key, line, positions[g]})
 		}
 		switch {
+		case c.end.count == l.earlier.count && c.end.position != l.earlier:
+			return l.differs(line)
 		case m.position == positions[g]:
 			delete(unmatched, g)
 		case m.count == positions[g].count, c.full() && len(unmatched) > 0:
-			return l.changed(fmt.Sprintf("it differs at or before line %d", line))
+			return l.differs(line)
 		case c.full():
 			if err := send(c); err != nil {
 				return err
 			}
-			c = chunk{}
+			c = chunk{end: c.end}
 		}
 	}
 }
 
+// refuseDoubling stops a new import of an export from adding to what a state holds.
+func (l *loader) refuseDoubling(ctx context.Context) error {
+	d := l.decl
+	if !l.needsEmpty || len(l.stored) > 0 || d.ID == 0 || d.Kind == keel.KindValue || d.Kind == keel.KindMap {
+		return nil
+	}
+	ctx, cancel := step(ctx, l.Patience)
+	defer cancel()
+	return l.Client.Raw(d).Each(ctx, func(keel.RawItem) error {
+		return conflict(d.Keyspace+"/"+d.Name, fmt.Sprintf(
+			"this %s state has data, and the export would be added to it; allow that with --append, import into another keyspace, or first delete the data with %s", d.Kind, dropCommand(d)))
+	})
+}
+
+func dropCommand(d keel.Declaration) string { return "keelctl state drop " + d.Keyspace + " " + d.Name }
+
+func (l *loader) differs(line int64) error {
+	return l.changed(fmt.Sprintf("it differs at or before line %d", line))
+}
+
 func (l *loader) changed(how string) error {
 	return conflict(l.decl.Keyspace+"/"+l.decl.Name, fmt.Sprintf(
-		"the input has changed since it was imported as %q: %s; resume with the same file and flags, or import all of it as new data with another --id", l.ID, how))
+		"the input has changed since it was imported as %q: %s; resume with the same file and flags; "+
+			"another --id imports all of it as new data, but the earlier records stay, so lists and sums get repeated ones again; "+
+			"to start over, delete all of the state's data with %s", l.ID, how, dropCommand(l.decl)))
 }
 
 func conflict(state, hint string) error {
