@@ -49,6 +49,7 @@ func TestChartValues(t *testing.T) {
 		"resources.limits.memory=1024Mi":  "--memory=576MiB",
 		"resources.limits.memory=1.5Gi":   "--memory=960MiB",
 		"settings.auto-split-ops=2000000": "--auto-split-ops=2000000",
+		"settings.checkpoint-interval=0s": "--checkpoint-interval=0s",
 		"settings.repair-after=0":         "--repair-after=0",
 	} {
 		text, err := helm(t, "template", "--set="+value)
@@ -56,12 +57,16 @@ func TestChartValues(t *testing.T) {
 		contains(t, text, want)
 	}
 	for value, want := range map[string]string{
-		"resources.limits.memory=512Mi": "at least 1Gi",
-		"resources.limits.memory=2000M": "in Mi or Gi",
-		"settings.memory=9GiB":          "set by the chart",
-		"tls.adminSecret=admin":         "needs both",
-		"objectStore.url=file:///x":     "s3://",
-		"replicaCount=5":                "not allowed",
+		"resources.limits.memory=512Mi":   "at least 1Gi",
+		"resources.limits.memory=2000M":   "in Mi or Gi",
+		"settings.memory=9GiB":            "set by the chart",
+		"tls.adminSecret=admin":           "needs both",
+		"objectStore.url=file:///x":       "s3://",
+		"settings.checkpoint-interval=1m": "set objectStore.url",
+		"settings.repairAfter=1m":         "with hyphens",
+		"storage.size=20GB":               "such as 20Gi",
+		"ports.http=7401":                 "its own port",
+		"replicaCount=5":                  "not allowed",
 	} {
 		if _, err := helm(t, "template", "--set="+value); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", value, err)

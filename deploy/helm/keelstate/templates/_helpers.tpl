@@ -25,10 +25,23 @@
 {{- div (mul (sub $mib 256) 3) 4 }}MiB
 {{- end }}
 
+{{- define "keelstate.storage" -}}
+{{- $size := .Values.storage.size }}
+{{- if not (regexMatch "^[0-9]+([.][0-9]+)?([KMGTPE]i|[kMGTPE])?$" $size) }}
+{{- fail (printf "storage.size is %q; give a Kubernetes quantity such as 20Gi" $size) }}
+{{- end }}
+{{- quote $size }}
+{{- end }}
+
 {{/* A node's flags, as a YAML list. */}}
 {{- define "keelstate.flags" -}}
 {{- $flags := dict "node-id" "$(POD_NAME)" "data-dir" "/var/lib/keelstate/data" "memory" (include "keelstate.memory" .) }}
+{{- $used := dict }}
 {{- range $name, $port := .Values.ports }}
+{{- with get $used (toString $port) }}
+{{- fail (printf "ports.%s and ports.%s are both %v; give each its own port" . $name $port) }}
+{{- end }}
+{{- $_ := set $used (toString $port) $name }}
 {{- $_ := set $flags (print $name "-addr") (print "0.0.0.0:" $port) }}
 {{- end }}
 {{- $_ := set $flags "advertise-host" (print "$(POD_NAME)." (include "keelstate.domain" .)) }}
@@ -40,6 +53,12 @@
 {{- $_ = set $flags "object-store-endpoint" .Values.objectStore.endpoint }}
 {{- $_ = set $flags "object-store-region" .Values.objectStore.region }}
 {{- range $name, $value := .Values.settings }}
+{{- if not (regexMatch "^[a-z][a-z0-9-]*$" $name) }}
+{{- fail (printf "settings.%s is not a setting; use a name from docs/config.md, in lower case with hyphens" $name) }}
+{{- end }}
+{{- if and (eq $name "checkpoint-interval") (regexMatch "[1-9]" (toString $value)) (not $.Values.objectStore.url) }}
+{{- fail "settings.checkpoint-interval needs an object store; set objectStore.url" }}
+{{- end }}
 {{- if hasKey $flags $name }}
 {{- fail (printf "settings.%s is set by the chart; remove it, and see resources, ports, tls and objectStore in values.yaml" $name) }}
 {{- end }}

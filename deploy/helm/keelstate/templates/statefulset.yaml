@@ -93,4 +93,4 @@ spec:
         storageClassName: {{ quote . }}
         {{- end }}
         resources:
-          requests: {storage: {{ quote .Values.storage.size }}}
+          requests: {storage: {{ include "keelstate.storage" . }}}
