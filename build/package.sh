@@ -57,7 +57,7 @@ add_files() {
     build/licenses.sh "$tree/bin" "$share/doc/keelstate/licenses"
     cp -R README.md CHANGELOG.md LICENSE docs "$share/doc/keelstate/"
     install -D -m 644 -t "$share/keelstate" deploy/systemd/node.yaml
-    install -D -m 644 -t "$share/keelstate/monitoring" deploy/monitoring/*
+    install -D -m 644 -t "$share/keelstate/monitoring" deploy/monitoring/alerts.yml deploy/monitoring/dashboard.json
     install -D -m 644 -t "$share/keelstate/flights" examples/flights/testdata/*.csv examples/flights/testdata/PROVENANCE.md
     cp -R deploy/helm "$share/keelstate/"
     install -D -m 644 deploy/systemd/sysusers.conf "$tree/lib/sysusers.d/keelstate.conf"

@@ -52,6 +52,9 @@ func checkTree(t *testing.T, prefix, finalPrefix string) {
 	contains(t, run(t, "bash", "-c", `. "$0" && complete -p keelctl`, share+"bash-completion/completions/keelctl"), "__start_keelctl")
 	contains(t, run(t, "sh", "-c", `cat "$0"zsh/*/_keelctl "$0"fish/*/keelctl.fish`, share), "#compdef keelctl", "complete -c keelctl")
 	contains(t, read(t, share+"keelstate/monitoring/alerts.yml"), "alert:")
+	if got := run(t, "ls", share+"keelstate/monitoring"); strings.Contains(got, "_test") {
+		t.Errorf("test files are installed: %s", got)
+	}
 	contains(t, read(t, prefix+unitFile), `ExecStart="`+finalPrefix+`/bin/keelstate-node"`)
 }
 
