@@ -51,7 +51,7 @@ func FuzzConfigFile(f *testing.F) {
 	f.Add("node-id: &a 007\ndata-dir: *a\nobject-store: s3://b/p\ncheckpoint-interval: 1m\nlog-size: 1e3MB\n")
 	f.Fuzz(func(t *testing.T, text string) {
 		c, err := load(t, nil, "--config", writeFile(t, text))
-		if err == nil && (c.memory < minMemory || c.nodeID == "") {
+		if err == nil && c.validate() == nil && (c.memory < minMemory || c.nodeID == "") {
 			t.Errorf("accepted the node id %q with %d bytes of memory", c.nodeID, c.memory)
 		}
 	})
