@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/keelstate/keelstate/cluster"
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/engine/state"
 	"github.com/keelstate/keelstate/internal/base"
@@ -21,7 +22,9 @@ func TestDroppedAndRedeclaredStateIsEmpty(t *testing.T) {
 	for _, kind := range []string{"same kind", "another kind"} {
 		t.Run(kind, func(t *testing.T) {
 			eachEngine(t, func(t *testing.T, e string) {
-				k := newKit(t, testcluster.Options{Engine: e})
+				k := newKit(t, testcluster.Options{Engine: e, Configure: func(_ int, o *cluster.Options) {
+					o.ElectionTimeout *= 4 // a declaration that is repeated after an election is not "created"
+				}})
 				for i := range 50 {
 					k.mustWrite(k.put(fmt.Sprintf("k%d", i), "old"), k.add("s", 1))
 				}

@@ -36,6 +36,7 @@ func TestRebuiltReplicaReadsFromTheStoreOrTheLeader(t *testing.T) {
 			k := newCheckpointKit(t, testcluster.Options{Engine: "rocks", Shards: 1, Configure: func(i int, o *cluster.Options) {
 				smallLog(i, o)
 				o.RebuildFromStore = c.fromStore
+				o.ElectionTimeout *= 6 // under another leader the files would differ
 			}})
 			fill(k.kit, 200)
 			victim := k.readyToRebuild()
