@@ -69,7 +69,7 @@ func (l *Log) runCommitter() {
 		}
 		for {
 			var closed bool
-			runtime.Gosched() // groups that are ready to append share the fsync
+			l.gather()
 			c.ops, closed = l.queue.take(c.ops[:0])
 			if len(c.ops) > 0 {
 				l.commitAll(c.ops)
@@ -82,6 +82,18 @@ func (l *Log) runCommitter() {
 			}
 			break
 		}
+	}
+}
+
+// gather lets the groups that are ready to append share the next fsync. With few groups
+// that gains nothing.
+func (l *Log) gather() {
+	const manyGroups = 16
+	l.mu.RLock()
+	many := len(l.mu.groups) >= manyGroups
+	l.mu.RUnlock()
+	if many {
+		runtime.Gosched()
 	}
 }
 

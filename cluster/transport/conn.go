@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"fmt"
 	"net"
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -27,6 +26,7 @@ type wireConn struct {
 	maxQueue int    // bytes
 	traffic  traffic
 	onClose  func(*wireConn) // called once, after the connection is closed
+	gather   func()
 	// boot names the peer's process; nil until it was introduced.
 	boot atomic.Pointer[string]
 
@@ -45,7 +45,7 @@ type wireConn struct {
 
 func newWireConn(nc net.Conn, l lane, peer Identity, limited bool, round uint64, t *Transport) *wireConn {
 	c := &wireConn{
-		nc: nc, lane: l, peer: peer, limited: limited, round: round, maxQueue: t.opts.SendQueueBytes, traffic: t.metrics.traffic(l), onClose: t.disown,
+		nc: nc, lane: l, peer: peer, limited: limited, round: round, maxQueue: t.opts.SendQueueBytes, traffic: t.metrics.traffic(l), onClose: t.disown, gather: t.gather,
 		wake: make(chan struct{}, 1), done: make(chan struct{}), born: time.Now(),
 	}
 	c.mu.space = make(chan struct{})
@@ -135,7 +135,7 @@ func (c *wireConn) writeLoop() {
 			}
 			select {
 			case <-c.wake:
-				runtime.Gosched() // groups that are ready to send share the write
+				c.gather()
 				continue
 			case <-c.done:
 				return

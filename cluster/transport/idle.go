@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"runtime"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -17,10 +18,19 @@ const (
 	repeatBeats = 8
 )
 
-func (g *Group) amongMany() bool {
-	g.t.mu.Lock()
-	defer g.t.mu.Unlock()
-	return g.opts.Beat > 0 && len(g.t.mu.groups) >= manyGroups
+func (t *Transport) hasManyGroups() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.mu.groups) >= manyGroups
+}
+
+func (g *Group) amongMany() bool { return g.opts.Beat > 0 && g.t.hasManyGroups() }
+
+// gather lets the groups that are ready to send share a connection's next write.
+func (t *Transport) gather() {
+	if t.hasManyGroups() {
+		runtime.Gosched()
+	}
 }
 
 // awaitBeat waits for the next multiple of the beat.
