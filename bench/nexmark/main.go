@@ -56,7 +56,7 @@ func main() {
 	seed := flag.Uint64("seed", 1, "seed of the generator")
 	rounds := flag.Int("rounds", 3, "rounds, of which the median is shown")
 	large := flag.Int64("large", 512, "MiB of memory in the first table")
-	small := flag.Int64("small", 4, "MiB of memory in the second table")
+	small := flag.Int64("small", 8, "MiB of memory in the second table")
 	only := flag.String("queries", "", "such as Q4,Q9; default all")
 	dir := flag.String("dir", "", "where the stores go; default the temporary directory")
 	flag.Parse()
