@@ -215,7 +215,7 @@ func (n *Node) groupOptions(id base.GroupID) *raftgroup.Options {
 	}
 }
 
-// commitTimeout is longer among many shards, where its timers are most of an idle node's work.
+// commitTimeout is longer among many shards, so that an idle node has fewer timers to serve.
 func (n *Node) commitTimeout(id base.GroupID) time.Duration {
 	const manyShards, factor = 32, 6
 	if v, err := n.metaView(); id != base.SystemGroup && err == nil && len(v.Shards()) >= manyShards {
