@@ -20,6 +20,8 @@ const (
 	VersionStateModel = 2
 	// VersionRescale adds the operations that change the nodes and the shard map.
 	VersionRescale = 3
+	// Version4 adds what docs/upgrades.md lists for it.
+	Version4 = 4
 )
 
 // Version is the cluster version, or 0 before the cluster is initialized.
