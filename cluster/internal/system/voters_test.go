@@ -23,6 +23,12 @@ func TestChoiceOfVoters(t *testing.T) {
 		"no fourth beside a silent one": {"aV aV aVS a", 4, "VVV-"},
 		"but a fourth and fifth":        {"aV aV aVS a a", 5, "VVVVV"},
 		"a drain waits for a third":     {"aVD aV aV aS", 3, "VVV-"},
+		"no fourth in a used zone":      {"aV bV cV a", 4, "VVV-"},
+		"and such a fourth yields":      {"aV bV cV aV", 4, "VVV-"},
+		"three of five in one zone":     {"aV bV cV aV aV", 5, "VVV--"},
+		"two more in two zones":         {"aV bV cV a b", 5, "VVVVV"},
+		"unless one of them is silent":  {"aV bV cV a bS", 5, "VVV--"},
+		"two zones cannot be helped":    {"aV aV bV b", 4, "VVVV"},
 		"unless the node is lost":       {"aVDS aV aV aS", 3, "-VV-"},
 	} {
 		var seats []seat
