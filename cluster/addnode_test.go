@@ -81,7 +81,7 @@ func TestRescaleNeedsAFinalizedUpgrade(t *testing.T) {
 			m.Restart(0)
 			m.Add("")
 			for _, kind := range []string{meta.OperationAdd, meta.OperationReplace, meta.OperationDrain, meta.OperationUndrain, meta.OperationRemove,
-				meta.OperationSplit, meta.OperationMerge, meta.OperationMove, meta.OperationRebalance} {
+				meta.OperationSplit, meta.OperationMerge, meta.OperationMove, meta.OperationRebalance, meta.OperationReplication} {
 				m.refuses(nodeChange(kind, 1), "finalize")
 			}
 			_, err := m.Node(0).FinalizeUpgrade(m.ctx(), nil, false)

@@ -172,6 +172,8 @@ func operationSubject(v *meta.View, id uint64) string {
 		return fmt.Sprintf("%s at key group %d", r.Left, r.At)
 	case r.Kind == meta.OperationMerge:
 		return fmt.Sprintf("%s and %s", r.Left, r.Right)
+	case r.Kind == meta.OperationReplication:
+		return fmt.Sprintf("from %d to %d (%d of %d moves)", r.OldReplication, r.Replication, r.Next, len(r.Moves))
 	case r.Kind == meta.OperationMove && len(r.Moves) > 0:
 		return fmt.Sprintf("%s from %s to %s", r.Left, r.Moves[0].From, r.Moves[0].To)
 	case len(r.Moves) > 0:

@@ -27,6 +27,10 @@ type RescaleRequest struct {
 	Shard, Other base.GroupID
 	// At is the first key group of a split's child; nil is the middle.
 	At *int
+	// Replication is the number of replicas that meta.OperationReplication gives each shard.
+	Replication int
+	// Reduce lets a drain drop the replicas that no other node can take.
+	Reduce bool
 }
 
 // RescalePlan is what a RescaleRequest does.
@@ -61,7 +65,8 @@ func (n *Node) Rescale(ctx context.Context, req RescaleRequest) (*RescalePlan, e
 	if err != nil {
 		return nil, err
 	}
-	want := rescale.Intent{Kind: req.Kind, Token: req.Token, Node: req.Node, RaftAddr: req.RaftAddr, From: req.From, Shard: req.Shard, Other: req.Other, At: req.At}
+	want := rescale.Intent{Kind: req.Kind, Token: req.Token, Node: req.Node, RaftAddr: req.RaftAddr, From: req.From, Shard: req.Shard, Other: req.Other, At: req.At,
+		Replication: req.Replication, Reduce: req.Reduce}
 	if err := n.checkCandidate(ctx, v, facts, &want); err != nil {
 		return nil, err
 	}
@@ -88,7 +93,7 @@ func (n *Node) startRescale(ctx context.Context, facts *rescale.Facts, want resc
 		}
 		return plan.Txn, nil
 	})
-	if err == nil && plan.Operation != 0 {
+	if err == nil && !meta.Empty(plan.Txn) {
 		n.logger.Info("started an operation", "operation", plan.Operation, "plan", plan.Summary, "automatic", want.Automatic)
 	}
 	return plan, err
@@ -144,7 +149,7 @@ func (n *Node) moveFetches(ctx context.Context, v *meta.View, op *meta.Rescale) 
 	}
 	var out []ShardFetch
 	for i, m := range op.Moves {
-		if m.LeaderOnly {
+		if m.LeaderOnly || m.To == "" {
 			continue
 		}
 		f := ShardFetch{Group: m.Shard, Due: int64(m.Bytes)}

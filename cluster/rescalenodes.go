@@ -13,7 +13,7 @@ import (
 	"github.com/keelstate/keelstate/internal/base"
 )
 
-// changeNode is the system leader's part in a node's joining or leaving.
+// changeNode is the system leader's part in a node's joining or leaving, and in a change of its voters.
 func (n *Node) changeNode(v *meta.View, q rescale.Request) error {
 	ctx, cancel := context.WithTimeout(n.ctx, n.rescaleTimeout())
 	defer cancel()
@@ -21,6 +21,8 @@ func (n *Node) changeNode(v *meta.View, q rescale.Request) error {
 	switch q.Verb {
 	case rescale.VerbAdmit:
 		return n.admitBound(ctx, s, v, rec)
+	case rescale.VerbVoters:
+		return s.CheckVoters(ctx, v)
 	case rescale.VerbJoined:
 		if err := s.CheckJoined(ctx, v, rec.ID); err != nil {
 			return err

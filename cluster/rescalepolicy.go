@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -16,7 +17,8 @@ import (
 
 // RescalePolicy says which operations start by themselves. The zero value starts none.
 type RescalePolicy struct {
-	// RepairAfter is how long a node may be unreachable before it is drained.
+	// RepairAfter is how long a node may be unreachable before it is drained. Unless it is
+	// 0, shards with too few replicas get more as soon as a node can take them.
 	RepairAfter time.Duration
 	Balance     bool
 	// A shard is split above SplitBytes, or above SplitOps mutations and reads per second.
@@ -34,6 +36,7 @@ func (n *Node) policyLoop() {
 	tick := time.NewTicker(policyChecks * n.opts.CheckInterval)
 	defer tick.Stop()
 	awaySince := map[base.NodeID]time.Time{}
+	var blocked []string
 	for n.opts.Rescale != (RescalePolicy{}) {
 		select {
 		case <-n.ctx.Done():
@@ -43,7 +46,13 @@ func (n *Node) policyLoop() {
 		if s, v := n.systemLeader(); s == nil || founding(v) {
 			clear(awaySince)
 		} else if facts, err := n.survey(n.ctx); err == nil {
-			n.applyPolicy(v, facts, n.lostNodes(v, facts, awaySince))
+			before := blocked
+			blocked = n.applyPolicy(v, facts, n.lostNodes(v, facts, awaySince))
+			for _, why := range blocked {
+				if !slices.Contains(before, why) {
+					n.logger.Warn("an automatic repair is not possible now", "error", why)
+				}
+			}
 		}
 	}
 }
@@ -80,8 +89,8 @@ func (n *Node) majorityMisses(v *meta.View, node base.NodeID) bool {
 	return 2*misses > len(requests)
 }
 
-// applyPolicy starts at most one operation.
-func (n *Node) applyPolicy(v *meta.View, facts *rescale.Facts, lost []base.NodeID) {
+// applyPolicy starts at most one operation. It returns why repairs were refused.
+func (n *Node) applyPolicy(v *meta.View, facts *rescale.Facts, lost []base.NodeID) (blocked []string) {
 	ctx, cancel := context.WithTimeout(n.ctx, system.ProposeTimeout)
 	defer cancel()
 	for _, op := range v.RunningRescales() {
@@ -95,13 +104,18 @@ func (n *Node) applyPolicy(v *meta.View, facts *rescale.Facts, lost []base.NodeI
 		}
 	}
 	p := n.opts.Rescale
-	for _, want := range (rescale.Policy{Balance: p.Balance, SplitBytes: p.SplitBytes, SplitOps: float64(p.SplitOps)}).Intents(v, facts, lost) {
-		_, err := n.startRescale(ctx, facts, want, false)
-		if err == nil {
-			return
+	policy := rescale.Policy{Fill: p.RepairAfter > 0, Balance: p.Balance, SplitBytes: p.SplitBytes, SplitOps: float64(p.SplitOps)}
+	for _, want := range policy.Intents(v, facts, lost) {
+		switch plan, err := n.startRescale(ctx, facts, want, false); {
+		case err == nil && plan.Operation != 0:
+			return blocked
+		case err != nil && want.Kind == meta.OperationDrain:
+			blocked = append(blocked, fmt.Sprintf("draining node %s: %v", want.Node, err))
+		case err != nil:
+			n.logger.Debug("an automatic operation is not possible now", "kind", want.Kind, "error", err)
 		}
-		n.logger.Debug("an automatic operation is not possible now", "kind", want.Kind, "error", err)
 	}
+	return blocked
 }
 
 // loadMeter averages a replica's mutations and reads per second. It starts from zero in

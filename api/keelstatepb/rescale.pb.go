@@ -23,8 +23,8 @@ const (
 
 type RescaleRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// node-add, node-replace, node-drain, node-undrain, node-remove, split, merge, move
-	// or rebalance.
+	// node-add, node-replace, node-drain, node-undrain, node-remove, split, merge, move,
+	// rebalance or, from cluster version 4 on, set-replication.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	// Chosen at random by the caller, at most 64 bytes. A retry with the same token
 	// returns the operation of the first call.
@@ -41,7 +41,11 @@ type RescaleRequest struct {
 	// The first key group of a split's child. Default: the middle of the range.
 	At *uint32 `protobuf:"varint,8,opt,name=at,proto3,oneof" json:"at,omitempty"`
 	// The node whose replica moves. Default: the fullest one that the zones allow.
-	From          string `protobuf:"bytes,9,opt,name=from,proto3" json:"from,omitempty"`
+	From string `protobuf:"bytes,9,opt,name=from,proto3" json:"from,omitempty"`
+	// For set-replication: the number of replicas of each shard.
+	Replication uint32 `protobuf:"varint,10,opt,name=replication,proto3" json:"replication,omitempty"`
+	// For node-drain: drop the replicas that no other node can take. Needs cluster version 4.
+	Reduce        bool `protobuf:"varint,11,opt,name=reduce,proto3" json:"reduce,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -139,6 +143,20 @@ func (x *RescaleRequest) GetFrom() string {
 	return ""
 }
 
+func (x *RescaleRequest) GetReplication() uint32 {
+	if x != nil {
+		return x.Replication
+	}
+	return 0
+}
+
+func (x *RescaleRequest) GetReduce() bool {
+	if x != nil {
+		return x.Reduce
+	}
+	return false
+}
+
 type RescalePlan struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// 0 for a dry run, and if there is nothing to do.
@@ -226,6 +244,7 @@ func (x *RescalePlan) GetLinkedBytes() uint64 {
 	return 0
 }
 
+// A move without "from" adds a replica, and one without "to" drops one.
 type PlannedMove struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Shard         uint64                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
@@ -395,7 +414,7 @@ var File_keelstate_v1_rescale_proto protoreflect.FileDescriptor
 
 const file_keelstate_v1_rescale_proto_rawDesc = "" +
 	"\n" +
-	"\x1akeelstate/v1/rescale.proto\x12\fkeelstate.v1\"\xf1\x01\n" +
+	"\x1akeelstate/v1/rescale.proto\x12\fkeelstate.v1\"\xab\x02\n" +
 	"\x0eRescaleRequest\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12\x17\n" +
@@ -406,7 +425,10 @@ const file_keelstate_v1_rescale_proto_rawDesc = "" +
 	"\vother_shard\x18\a \x01(\x04R\n" +
 	"otherShard\x12\x13\n" +
 	"\x02at\x18\b \x01(\rH\x00R\x02at\x88\x01\x01\x12\x12\n" +
-	"\x04from\x18\t \x01(\tR\x04fromB\x05\n" +
+	"\x04from\x18\t \x01(\tR\x04from\x12 \n" +
+	"\vreplication\x18\n" +
+	" \x01(\rR\vreplication\x12\x16\n" +
+	"\x06reduce\x18\v \x01(\bR\x06reduceB\x05\n" +
 	"\x03_at\"\xcd\x01\n" +
 	"\vRescalePlan\x12\x1c\n" +
 	"\toperation\x18\x01 \x01(\x04R\toperation\x12\x18\n" +

@@ -24,7 +24,8 @@ type rescaleService struct {
 // StartRescale implements the Rescale service.
 func (v *rescaleService) StartRescale(ctx context.Context, r *keelstatepb.RescaleRequest) (*keelstatepb.RescalePlan, error) {
 	req := cluster.RescaleRequest{Kind: r.GetKind(), Token: r.GetToken(), DryRun: r.GetDryRun(), Node: base.NodeID(r.GetNode()),
-		RaftAddr: r.GetRaftAddress(), From: base.NodeID(r.GetFrom()), Shard: base.GroupID(r.GetShard()), Other: base.GroupID(r.GetOtherShard())}
+		RaftAddr: r.GetRaftAddress(), From: base.NodeID(r.GetFrom()), Shard: base.GroupID(r.GetShard()), Other: base.GroupID(r.GetOtherShard()),
+		Replication: clampInt(r.GetReplication()), Reduce: r.GetReduce()}
 	if r.At != nil {
 		req.At = new(int(r.GetAt()))
 	}

@@ -21,6 +21,8 @@ const (
 	OperationMerge     = "merge"
 	OperationMove      = "move"
 	OperationRebalance = "rebalance"
+	// OperationReplication changes the number of replicas. It needs Version4.
+	OperationReplication = "set-replication"
 )
 
 // The phases of rescale operations.
@@ -32,6 +34,8 @@ const (
 	PhaseMove = "move"
 	// PhaseLeave waits until a drained node no longer votes in the system group.
 	PhaseLeave = "leave"
+	// PhaseVoters waits until the system group has the voters that the replication asks for.
+	PhaseVoters = "voters"
 	// PhasePrepare does the slow work of a split or merge while the shards serve.
 	PhasePrepare = "prepare"
 	// PhaseCheckpoint waits for the running checkpoint and lets no other start.
@@ -46,7 +50,8 @@ const (
 	PhaseThaw   = "thaw"
 )
 
-// Move takes a replica, or only the leadership, from one node to another.
+// Move takes a replica, or only the leadership, from one node to another. From
+// Version4 on, a move without From adds a replica, and one without To drops one.
 type Move struct {
 	Shard      base.GroupID `json:"shard"`
 	From       base.NodeID  `json:"from"`
@@ -68,6 +73,12 @@ type RescaleSpec struct {
 	Disk base.DiskID `json:"disk,omitempty"`
 	// WasDraining says that an abort leaves the node draining.
 	WasDraining bool `json:"was_draining,omitempty"`
+	// Reduce lets a drain drop the replicas that no node can take. It needs Version4.
+	Reduce bool `json:"reduce,omitempty"`
+
+	// Replication is the wanted number of replicas; an abort restores OldReplication.
+	Replication    int `json:"replication,omitempty"`
+	OldReplication int `json:"old_replication,omitempty"`
 
 	// Left and Right are the parent and child of a split, or the shards of a merge. A
 	// move has only Left.
@@ -111,7 +122,7 @@ func (v *View) Rescale(id uint64) *Rescale { return rescaleOf(v.Operation(id)) }
 
 func rescaleOf(o *Operation) *Rescale {
 	kinds := []string{OperationAdd, OperationReplace, OperationDrain, OperationUndrain, OperationRemove,
-		OperationSplit, OperationMerge, OperationMove, OperationRebalance}
+		OperationSplit, OperationMerge, OperationMove, OperationRebalance, OperationReplication}
 	if o == nil || !slices.Contains(kinds, o.Kind) {
 		return nil
 	}

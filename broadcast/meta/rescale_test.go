@@ -25,10 +25,23 @@ func TestGoldenRescaleSpec(t *testing.T) {
 	}
 }
 
+func TestGoldenReplicationSpec(t *testing.T) {
+	want := RescaleSpec{Reduce: true, Replication: 3, OldReplication: 1, Moves: []Move{{Shard: 1, To: "n2", Bytes: 5}, {Shard: 2, From: "n1"}}}
+	raw, err := json.Marshal(want)
+	if err != nil {
+		t.Fatal(err)
+	}
+	stored := readGolden(t, "testdata/golden/v1/rescale-spec-replication.json", raw)
+	if got := rescaleOf(&Operation{Kind: OperationReplication, Spec: stored}); got == nil || !reflect.DeepEqual(got.RescaleSpec, want) {
+		t.Errorf("%s was read as %+v", stored, got)
+	}
+}
+
 func FuzzRescaleSpec(f *testing.F) {
 	_, raw := sampleRescale(f)
 	f.Add(raw)
 	f.Add([]byte(`{"moving":true}`))
+	f.Add([]byte(`{"replication":3,"old_replication":1,"reduce":true,"moves":[{"shard":1,"from":"","to":"n2"}],"moving":true}`))
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		if r := rescaleOf(&Operation{Kind: OperationMove, Spec: raw}); r != nil && r.Moving && !r.Holds(r.Moves[r.Next].Shard) {
 			t.Errorf("%s does not hold the shard that it moves", raw)

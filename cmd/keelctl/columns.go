@@ -100,7 +100,9 @@ var columns = map[string]string{
 	"shard merge":       rescaleColumns,
 	"shard move":        rescaleColumns,
 	"cluster rebalance": rescaleColumns,
-	"operation abort":   operationColumns,
+
+	"cluster set-replication": rescaleColumns,
+	"operation abort":         operationColumns,
 
 	"broadcast put":      revisionColumns,
 	"broadcast put-all":  revisionColumns,

@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -38,20 +39,27 @@ Its replicas are rebuilt from the other nodes. Its old data directory is refused
 }
 
 func (a *app) nodeDrain() *cobra.Command {
-	var undo bool
+	var undo, reduce bool
 	c := a.rescaleCommand(&cobra.Command{
 		Use: "drain ID", Short: "Move all replicas off a node", Args: cobra.ExactArgs(1),
 		Long: `The node stays in the cluster and takes no replicas until drain --undo. A restart needs no
-drain: on SIGTERM a node transfers its leaderships by itself.`,
+drain: on SIGTERM a node transfers its leaderships by itself.
+
+With --reduce, a replica that no other node can take is dropped. Use it to empty one of two
+nodes before you replace its disk.`,
 		Example:           "  keelctl node drain n2 --dry-run\n  keelctl node drain n2\n  keelctl node drain n2 --undo",
 		ValidArgsFunction: a.completeNodes,
 	}, "node-drain", func(req *keelstatepb.RescaleRequest, args []string) error {
-		if req.Node = args[0]; undo {
+		if undo && reduce {
+			return usage(errors.New("give either --undo or --reduce"))
+		}
+		if req.Node, req.Reduce = args[0], reduce; undo {
 			req.Kind = "node-undrain"
 		}
 		return nil
 	})
 	c.Flags().BoolVar(&undo, "undo", false, "let a drained node take replicas again")
+	c.Flags().BoolVar(&reduce, "reduce", false, "drop the replicas that no other node can take")
 	return c
 }
 
@@ -127,9 +135,28 @@ func (a *app) clusterRebalance() *cobra.Command {
 	return a.rescaleCommand(&cobra.Command{
 		Use: "rebalance", Short: "Spread replicas and leaders over the nodes", Args: cobra.NoArgs,
 		Long: `rebalance spreads each shard over the zones, and evens out the nodes by number of replicas,
-bytes and operations. It moves one replica at a time. A balanced cluster is left as it is.`,
+bytes and operations. Shards with too few or too many replicas get the right number first.
+It moves one replica at a time. A balanced cluster is left as it is.`,
 		Example: "  keelctl cluster rebalance --dry-run\n  keelctl cluster rebalance",
 	}, "rebalance", func(*keelstatepb.RescaleRequest, []string) error { return nil })
+}
+
+func (a *app) clusterSetReplication() *cobra.Command {
+	return a.rescaleCommand(&cobra.Command{
+		Use: "set-replication N", Short: "Change the number of replicas of every shard", Args: cobra.ExactArgs(1),
+		Long: `set-replication adds or drops one replica at a time while the cluster serves, and keeps each
+shard spread over the zones. It needs N nodes: add them first. With the present N it fills up
+the shards that have too few replicas. An abort restores the old N.`,
+		Example:           "  keelctl cluster set-replication 3 --dry-run\n  keelctl cluster set-replication 3",
+		ValidArgsFunction: cobra.NoFileCompletions,
+	}, "set-replication", func(req *keelstatepb.RescaleRequest, args []string) error {
+		n, err := strconv.ParseUint(args[0], 10, 32)
+		if err != nil || n == 0 {
+			return usage(fmt.Errorf("%q is not a number of replicas; give one from 1 to the number of nodes, usually 3", args[0]))
+		}
+		req.Replication = uint32(n)
+		return nil
+	})
 }
 
 func (a *app) completeNodes(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {

@@ -30,8 +30,15 @@ func (p *planner) rebalance() error {
 			p.Warnings = append(p.Warnings, fmt.Sprintf("node %s does not answer and is left out", n.ID))
 		}
 	}
+	for _, rec := range p.v.Shards() {
+		if hasQuorum(rec, p.facts) != nil {
+			p.Warnings = append(p.Warnings, fmt.Sprintf("shard %s has no quorum and is left out", rec.ID))
+		}
+	}
 	l := p.layout
-	l.idle = slices.DeleteFunc(l.idle, func(id base.GroupID) bool { return p.hasQuorum(p.v.Shard(id)) != nil })
+	l.idle = slices.DeleteFunc(l.idle, func(id base.GroupID) bool { return hasQuorum(p.v.Shard(id), p.facts) != nil })
+	p.resizeShards()
+	resized := len(p.Spec.Moves)
 	var counts [2]int
 	for i, next := range []func() (meta.Move, bool){l.nextReplica, l.nextLeader} {
 		for len(p.Spec.Moves) < maxMoves {
@@ -44,13 +51,29 @@ func (p *planner) rebalance() error {
 		}
 	}
 	p.Summary = fmt.Sprintf("rebalance (replica moves: %d, leadership transfers: %d)", counts[0], counts[1])
-	switch len(p.Spec.Moves) {
-	case 0:
+	if resized > 0 {
+		p.Summary = fmt.Sprintf("rebalance (replicas added or dropped: %d, replica moves: %d, leadership transfers: %d)", resized, counts[0], counts[1])
+	}
+	p.Warnings = append(p.Warnings, l.zoneWarnings()...)
+	switch n := len(p.Spec.Moves); {
+	case n == 0:
 		p.phase, p.Summary = "", "the cluster is balanced"
-	case maxMoves:
+	case n >= maxMoves:
 		p.Warnings = append(p.Warnings, fmt.Sprintf("one rebalance makes at most %d moves; run it again afterwards", maxMoves))
 	}
 	return nil
+}
+
+// resizeShards brings the shards to the cluster's replication, as far as there are nodes.
+func (p *planner) resizeShards() {
+	want := p.v.Cluster().Replication
+	if p.v.Version() >= meta.Version4 {
+		var stuck []error
+		p.Spec.Moves, stuck = p.layout.resize(want, true)
+		p.Warnings = append(p.Warnings, hints(stuck)...)
+	} else if slices.ContainsFunc(p.v.Shards(), func(rec *meta.Shard) bool { return len(rec.Replicas) < want }) {
+		p.Warnings = append(p.Warnings, fmt.Sprintf("some shards have fewer than %d replicas, and adding replicas needs cluster version %d; run: keelctl cluster upgrade finalize", want, meta.Version4))
+	}
 }
 
 // gain is by how much moving a weight lowers the sum of the squared loads, halved; 0 if

@@ -15,6 +15,7 @@
 //	RS3  A merge attempt is absorbed or thawed, never both. It is absorbed only after
 //	     every replica has stored the frozen right shard.
 //	RS4  A replica leaves the shard map only after it has lost its vote, and loses its
-//	     vote only after its successor votes.
+//	     vote only after its successor votes, or, if it has none, while the voters that
+//	     remain and answer are a quorum.
 //	RS5  The plan for a balanced cluster is empty.
 package rescale

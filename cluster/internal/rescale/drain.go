@@ -11,6 +11,10 @@ import (
 
 func drains(kind string) bool { return kind == meta.OperationDrain || kind == meta.OperationRemove }
 
+// replans reports whether an operation looks for more to do after its last move. It can
+// then leave out a move that has to wait, and make the others first.
+func replans(kind string) bool { return drains(kind) || kind == meta.OperationReplication }
+
 func (p *planner) drain() error {
 	if rec := p.v.Node(p.want.Node); rec != nil && rec.State == meta.NodeRemoved && p.want.Kind == meta.OperationRemove {
 		p.phase, p.Summary = "", fmt.Sprintf("node %s is already removed", rec.ID)
@@ -25,35 +29,16 @@ func (p *planner) drain() error {
 			return refuse(base.ErrConflict, "operation", "operation %d (%s) waits for node %s; abort it first: keelctl operation abort %d", op.ID, op.Kind, node.ID, op.ID)
 		}
 	}
-	members, up := 0, 0
-	remedy := fmt.Sprintf("give this one a new disk (keelctl node replace %s)", node.ID)
-	for _, other := range p.v.Nodes() {
-		if other.State == meta.NodeDraining && other.ID != node.ID {
-			remedy = fmt.Sprintf("use the drained one again (keelctl node drain %s --undo)", other.ID)
-		}
-		if other.State == meta.NodeMember && other.ID != node.ID {
-			if members++; p.facts.Up[other.ID] {
-				up++
-			}
-		}
-	}
-	switch need := p.v.Cluster().Replication; {
-	case members < need:
-		return refuse(base.ErrPrecondition, "node", "without %s, %d nodes would be left for a replication factor of %d; add a node first (keelctl node add), or %s",
-			node.ID, members, need, remedy)
-	case 2*up <= members:
-		return refuse(base.ErrPrecondition, "node", "without %s, only %d of %d nodes would answer, which is no quorum; bring the others back or remove them first", node.ID, up, members)
-	}
-	for _, rec := range p.v.Shards() {
-		if err := p.hasQuorum(rec); err != nil && rec.On(node.ID) != nil {
-			return err
-		}
-	}
-	if p.Spec.Moves, p.Warnings, err = p.layout.evacuate(node.ID); err != nil {
+	if err := p.checkRest(node.ID); err != nil {
 		return err
 	}
-	p.Warnings = append(p.Warnings, busyShardsOf(p.v, node.ID)...)
-	p.Spec.Node, p.Spec.WasDraining = node.ID, node.State == meta.NodeDraining
+	moves, warnings, stuck := p.layout.evacuate(node.ID, p.want.Reduce)
+	// A drain moves what it can. A removal that cannot end does not start.
+	if len(stuck) > 0 && (len(moves) == 0 || p.want.Kind == meta.OperationRemove) {
+		return stuck[0]
+	}
+	p.Warnings = slices.Concat(warnings, hints(stuck), busyShards(p.v, node.ID))
+	p.Spec.Moves, p.Spec.Node, p.Spec.WasDraining, p.Spec.Reduce = moves, node.ID, node.State == meta.NodeDraining, p.want.Reduce
 	p.Summary = fmt.Sprintf("move all replicas off node %s", node.ID)
 	if p.want.Kind == meta.OperationRemove {
 		p.Summary += " and remove it from the cluster"
@@ -61,10 +46,46 @@ func (p *planner) drain() error {
 	return p.also(meta.SetNodeStateTxn(p.v, node.ID, meta.NodeDraining))
 }
 
-func busyShardsOf(v *meta.View, node base.NodeID) (texts []string) {
+// checkRest refuses to drain a node that the others cannot do without.
+func (p *planner) checkRest(node base.NodeID) error {
+	members, up, need := 0, 0, p.v.Cluster().Replication
+	remedy := fmt.Sprintf("give this one a new disk (keelctl node replace %s)", node)
+	if need == 2 {
+		remedy = fmt.Sprintf("keep one replica of each shard for now (keelctl node drain %s --reduce)", node)
+	}
+	for _, other := range p.v.Nodes() {
+		if other.State == meta.NodeDraining && other.ID != node {
+			remedy = fmt.Sprintf("use the drained one again (keelctl node drain %s --undo)", other.ID)
+		}
+		if other.State == meta.NodeMember && other.ID != node {
+			if members++; p.facts.Up[other.ID] {
+				up++
+			}
+		}
+	}
+	if p.want.Reduce {
+		if err := p.v.RequireVersion(meta.Version4, "dropping replicas"); err != nil {
+			return err
+		}
+	}
+	holds := slices.ContainsFunc(p.v.Shards(), func(rec *meta.Shard) bool { return rec.On(node) != nil })
+	switch {
+	case members == 0, members < need && !p.want.Reduce && (holds || p.v.Node(node).State == meta.NodeMember):
+		return refuse(base.ErrPrecondition, "node", "without %s, %d nodes would be left for a replication factor of %d; add a node first (keelctl node add), or %s",
+			node, members, need, remedy)
+	case 2*up <= members:
+		return refuse(base.ErrPrecondition, "node", "without %s, only %d of %d nodes would answer, which is no quorum; bring the others back or remove them first", node, up, members)
+	}
+	return nil
+}
+
+// busyShards names the shards that operations hold: those on a node, or all if it is empty.
+func busyShards(v *meta.View, node base.NodeID) (texts []string) {
+	running := v.RunningRescales()
 	for _, rec := range v.Shards() {
-		if op := holder(v, rec.ID, 0); op != nil && rec.On(node) != nil {
-			texts = append(texts, fmt.Sprintf("shard %s moves after operation %d (%s) has finished or was aborted", rec.ID, op.ID, op.Kind))
+		i := slices.IndexFunc(running, func(r *meta.Rescale) bool { return r.Holds(rec.ID) })
+		if i >= 0 && (node == "" || rec.On(node) != nil) {
+			texts = append(texts, fmt.Sprintf("shard %s moves after operation %d (%s) has finished or was aborted", rec.ID, running[i].ID, running[i].Kind))
 		}
 	}
 	return texts
@@ -83,7 +104,7 @@ func (p *planner) undrain() error {
 	return p.also(meta.SetNodeStateTxn(p.v, node.ID, meta.NodeMember))
 }
 
-// finishDrain plans again for the replicas that other operations have put on the node.
+// finishDrain plans again for the replicas that were left out, or that other operations have put on the node.
 func (s *step) finishDrain(replies []Reply) {
 	if !slices.ContainsFunc(s.v.Shards(), func(rec *meta.Shard) bool { return rec.On(s.spec.Node) != nil }) {
 		s.phase = meta.PhaseLeave
@@ -92,13 +113,9 @@ func (s *step) finishDrain(replies []Reply) {
 	if !s.succeeded(replies) {
 		return
 	}
-	moves, _, err := newLayout(s.v, replies[0].Facts).evacuate(s.spec.Node)
-	switch {
-	case err != nil:
-		s.waiting = err.Error()
-	case len(moves) == 0:
-		s.waiting = strings.Join(busyShardsOf(s.v, s.spec.Node), "; ")
-	default:
-		s.spec.Moves = slices.Concat(s.spec.Moves, moves)
+	if moves, _, stuck := newLayout(s.v, replies[0].Facts).evacuate(s.spec.Node, s.spec.Reduce); len(moves) > 0 {
+		s.addMoves(moves)
+	} else {
+		s.waiting = strings.Join(append(hints(stuck), busyShards(s.v, s.spec.Node)...), "; ")
 	}
 }

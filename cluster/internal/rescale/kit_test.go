@@ -36,7 +36,7 @@ func newKit(t *testing.T, shards int, zones ...string) *kit {
 	for i := range zones {
 		spec.Nodes = append(spec.Nodes, meta.FoundingNode{ID: nodeID(i + 1), RaftAddr: fmt.Sprint("addr", i+1)})
 	}
-	txn, _, err := meta.FoundTxn(k.view(), meta.Founding{Spec: spec, Self: "n1", Cluster: "c", FormatVersion: meta.VersionRescale})
+	txn, _, err := meta.FoundTxn(k.view(), meta.Founding{Spec: spec, Self: "n1", Cluster: "c", FormatVersion: meta.Version4})
 	k.commit(txn, err)
 	for i, n := range spec.Nodes {
 		k.commit(meta.AdmitNodeTxn(k.view(), meta.Node{ID: n.ID, DiskID: base.DiskID(n.ID), RaftAddr: n.RaftAddr, Zone: zones[i]}))
@@ -111,6 +111,9 @@ func (k *kit) answer(q Request) Reply {
 	if rec == nil {
 		return reply
 	}
+	if q.Node == "" && hasQuorum(rec, reply.Facts) != nil {
+		return Reply{Err: base.ErrNoQuorum}
+	}
 	reply.From, reply.Record = rec.Replicas[0].Node, rec.Revision
 	switch attempt := q.Spec.Attempt; q.Verb {
 	case VerbMembers:
@@ -125,7 +128,7 @@ func (k *kit) answer(q Request) Reply {
 			k.exports[attempt]++
 		}
 	case VerbAbsorb, VerbThaw:
-		if before := k.ended[attempt]; before != "" && before != q.Verb || q.Verb == VerbAbsorb && k.exports[attempt] < 3 {
+		if before := k.ended[attempt]; before != "" && before != q.Verb || q.Verb == VerbAbsorb && k.exports[attempt] < len(rec.Replicas) {
 			k.t.Fatalf("%s of attempt %d after %q and %d exports", q.Verb, attempt, before, k.exports[attempt])
 		}
 		k.ended[attempt] = q.Verb

@@ -2,6 +2,7 @@ package rescale
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/internal/base"
@@ -39,20 +40,35 @@ func (p *planner) replace() error {
 		return refuse(base.ErrNotFound, "node", "%q is not a node of this cluster; see keelctl node list, or add it with keelctl node add", id)
 	}
 	if p.facts.Up[id] {
-		return refuse(base.ErrPrecondition, "node", "node %s is running on its data directory; to give it another, stop it and start it on an empty one first", id)
+		first := ""
+		if slices.ContainsFunc(p.v.Shards(), func(rec *meta.Shard) bool { return rec.On(id) != nil && len(rec.Voters()) <= 2 }) {
+			first = fmt.Sprintf("empty it (keelctl node drain %s --reduce), because its shards have no quorum without it, then ", id)
+		}
+		return refuse(base.ErrPrecondition, "node", "node %s is running on its data directory; to give it another, %sstop it and start it on an empty one first", id, first)
 	}
 	for _, rec := range p.v.Shards() {
 		if rec.On(id) == nil {
 			continue
 		}
-		if p.hasQuorum(rec) != nil {
-			return refuse(base.ErrPrecondition, "node", "shard %s has no quorum without node %s, so it cannot be rebuilt; start the others of %v first, "+
-				"or see \"Lost quorum\" in docs/operations.md", rec.ID, id, nodesOf(rec))
+		if hasQuorum(rec, p.facts) != nil {
+			return p.cannotRebuild(rec)
 		}
 		p.Spec.Moves = append(p.Spec.Moves, meta.Move{Shard: rec.ID, From: id, To: id, Bytes: p.facts.Shards[rec.ID].Bytes})
 	}
 	p.Summary = fmt.Sprintf("rebuild node %s on the empty data directory at %s", id, p.want.RaftAddr)
 	return p.bindDisk()
+}
+
+// cannotRebuild refuses to replace a node without which a shard has no quorum.
+func (p *planner) cannotRebuild(rec *meta.Shard) error {
+	id := p.want.Node
+	away := slices.DeleteFunc(rec.Voters(), func(n base.NodeID) bool { return slices.Contains(p.facts.Shards[rec.ID].Voting, n) })
+	first := fmt.Sprintf("start the others of %v first", nodesOf(rec))
+	if len(rec.Voters()) <= 2 {
+		first = fmt.Sprintf("if its old disk still works, start it on that and empty it first (keelctl node drain %s --reduce)", id)
+	}
+	return refuse(base.ErrPrecondition, "node", "shard %s has no quorum without node %s, so it cannot be rebuilt; %s; if the disks of %v are lost for good, stop those nodes and run: %s",
+		rec.ID, id, first, away, RecoverCommand(away))
 }
 
 func (p *planner) bindDisk() error {

@@ -1,7 +1,10 @@
 package rescale
 
 import (
+	"errors"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/keelstate/keelstate/broadcast"
 	"github.com/keelstate/keelstate/broadcast/meta"
@@ -23,6 +26,10 @@ type Intent struct {
 	Shard, Other base.GroupID
 	// At is the first key group of a split's child; nil is the middle.
 	At *int
+	// Replication is the wanted number of replicas of each shard.
+	Replication int
+	// Reduce lets a drain drop the replicas that no node can take.
+	Reduce bool
 
 	// The node that plans sets the rest.
 	Birth     base.Birth
@@ -39,7 +46,8 @@ type Plan struct {
 	Spec     meta.RescaleSpec
 	// LinkedBytes are reused by hard links on each replica.
 	LinkedBytes uint64
-	// Operation is the id that Txn starts. Both are zero if there is nothing to do.
+	// Operation is the id that Txn starts. Both are zero if there is nothing to do, and
+	// Txn alone if a running operation already does it.
 	Operation uint64
 	Txn       broadcast.Txn
 }
@@ -70,7 +78,7 @@ func NewPlan(v *meta.View, nowMs uint64, facts *Facts, want Intent) (*Plan, erro
 	plan := map[string]func() error{
 		meta.OperationAdd: p.add, meta.OperationReplace: p.replace, meta.OperationDrain: p.drain, meta.OperationRemove: p.drain,
 		meta.OperationUndrain: p.undrain, meta.OperationSplit: p.split, meta.OperationMerge: p.merge, meta.OperationMove: p.move,
-		meta.OperationRebalance: p.rebalance,
+		meta.OperationRebalance: p.rebalance, meta.OperationReplication: p.setReplication,
 	}[want.Kind]
 	if plan == nil {
 		return nil, refuse(base.ErrInvalid, "kind", "%q is not a rescale operation", want.Kind)
@@ -122,14 +130,36 @@ func (p *planner) idleShard(id base.GroupID) (*meta.Shard, error) {
 	if op := holder(p.v, id, 0); op != nil {
 		return nil, busy(fmt.Sprintf("shard %s", id), op.Operation)
 	}
-	return rec, p.hasQuorum(rec)
+	return rec, hasQuorum(rec, p.facts)
 }
 
-func (p *planner) hasQuorum(rec *meta.Shard) error {
-	if voting, of := len(p.facts.Shards[rec.ID].Voting), p.v.Cluster().Replication; 2*voting <= of {
-		return refuse(base.ErrPrecondition, "shard", "only %d of the %d replicas of %s answer, which is no quorum; bring its nodes %v back first", voting, of, rec.ID, nodesOf(rec))
+func hasQuorum(rec *meta.Shard, facts *Facts) error {
+	voters, voting := rec.Voters(), facts.Shards[rec.ID].Voting
+	if 2*len(voting) > len(voters) {
+		return nil
 	}
-	return nil
+	away := slices.DeleteFunc(slices.Clone(voters), func(n base.NodeID) bool { return slices.Contains(voting, n) })
+	return refuse(base.ErrPrecondition, "shard", "only %d of the %d replicas of %s answer, which is no quorum; bring the nodes %v back first, or, if they are lost for good, run: %s",
+		len(voting), len(voters), rec.ID, away, RecoverCommand(away))
+}
+
+// RecoverCommand is the remedy for a group whose majority was on nodes that are lost for good.
+func RecoverCommand(lost []base.NodeID) string {
+	names := make([]string, len(lost))
+	for i, n := range lost {
+		names[i] = string(n)
+	}
+	return "keelctl cluster recover --lost " + strings.Join(names, ",") + " --dry-run"
+}
+
+// hints returns the texts of refusals.
+func hints(refusals []error) (texts []string) {
+	for _, err := range refusals {
+		if refusal := (*base.Error)(nil); errors.As(err, &refusal) {
+			texts = append(texts, refusal.Hint)
+		}
+	}
+	return texts
 }
 
 func (p *planner) knownNode(id base.NodeID) (*meta.Node, error) {

@@ -9,6 +9,8 @@ import (
 
 // Policy says what the cluster does without being asked.
 type Policy struct {
+	// Fill adds replicas to the shards that have too few.
+	Fill    bool
 	Balance bool
 	// A shard is split above SplitBytes, or above SplitOps operations per second; 0: never.
 	SplitBytes uint64
@@ -28,6 +30,10 @@ func (p Policy) Intents(v *meta.View, facts *Facts, lost []base.NodeID) []Intent
 			out = append(out, Intent{Kind: meta.OperationUndrain, Node: n.ID, Automatic: true})
 		}
 		calm = calm && (n.State != meta.NodeMember || facts.Up[n.ID])
+	}
+	want := v.Cluster().Replication
+	if p.Fill && slices.ContainsFunc(v.Shards(), func(rec *meta.Shard) bool { return len(rec.Replicas) < want }) {
+		out = append(out, Intent{Kind: meta.OperationReplication, Replication: want, Automatic: true})
 	}
 	if !calm {
 		return out

@@ -61,20 +61,40 @@ func (p *planner) merge() error {
 	if p.allUsable(left) != nil || p.allUsable(right) == nil && p.facts.Shards[right.ID].Bytes > p.facts.Shards[left.ID].Bytes {
 		stays, goes = right, left
 	}
+	if len(goes.Replicas) > len(stays.Replicas) && p.allUsable(goes) == nil { // the merged shard has the larger number
+		stays, goes = goes, stays
+	}
 	if err := p.allUsable(stays); err != nil {
 		return err
 	}
 	s := &p.Spec
-	targets := slices.DeleteFunc(nodesOf(stays), func(n base.NodeID) bool { return goes.On(n) != nil })
-	for _, from := range nodesOf(goes) {
-		if stays.On(from) == nil && len(s.Moves) < len(targets) {
-			s.Moves = append(s.Moves, p.layout.move(goes.ID, from, targets[len(s.Moves)]))
+	if len(stays.Replicas) != len(goes.Replicas) {
+		if err := p.v.RequireVersion(meta.Version4, "merging shards with different numbers of replicas"); err != nil {
+			return err
 		}
 	}
+	s.Moves = p.layout.align(goes, stays)
 	s.Left, s.Right, s.At, s.Epoch = left.ID, right.ID, right.Lo, max(left.Epoch, right.Epoch)+1
 	p.Summary = fmt.Sprintf("merge %s into %s, which then has [%d, %d)", right.ID, left.ID, left.Lo, right.Hi)
 	p.LinkedBytes = p.facts.Shards[left.ID].Bytes + p.facts.Shards[right.ID].Bytes
 	return nil
+}
+
+// align brings the replicas of one shard to the nodes of another.
+func (l *layout) align(goes, stays *meta.Shard) (moves []meta.Move) {
+	targets := slices.DeleteFunc(nodesOf(stays), func(n base.NodeID) bool { return goes.On(n) != nil })
+	sources := slices.DeleteFunc(nodesOf(goes), func(n base.NodeID) bool { return stays.On(n) != nil })
+	for i := range max(len(targets), len(sources)) {
+		switch {
+		case i >= len(sources):
+			moves = append(moves, l.add(goes.ID, targets[i]))
+		case i >= len(targets):
+			moves = append(moves, l.drop(goes.ID, sources[i]))
+		default:
+			moves = append(moves, l.move(goes.ID, sources[i], targets[i]))
+		}
+	}
+	return moves
 }
 
 func (p *planner) allUsable(rec *meta.Shard) error {

@@ -43,6 +43,8 @@ const (
 	// VerbJoined fails until the node has caught up, and VerbLeft while it votes.
 	VerbJoined Verb = "joined"
 	VerbLeft   Verb = "left"
+	// VerbVoters fails until the system group has the voters that it should have.
+	VerbVoters Verb = "voters"
 )
 
 // Request is one call of a step.
@@ -119,14 +121,19 @@ func Requests(v *meta.View, op *meta.Rescale) []Request {
 		ask(VerbJoined, base.SystemGroup, "")
 	case meta.PhaseLeave:
 		ask(VerbLeft, base.SystemGroup, "")
+	case meta.PhaseVoters:
+		ask(VerbVoters, base.SystemGroup, "")
 	case meta.PhaseMove:
 		switch {
 		case op.Moving && op.Moves[op.Next].LeaderOnly:
 			ask(VerbLead, op.Moves[op.Next].Shard, "")
 		case op.Moving:
 			ask(VerbMembers, op.Moves[op.Next].Shard, "")
-		case op.Node != "" && op.Next == len(op.Moves):
+		case !replans(op.Kind) || op.Aborted != "":
+		case op.Next == len(op.Moves):
 			ask(VerbSurvey, base.SystemGroup, "")
+		case v.Shard(op.Moves[op.Next].Shard) != nil: // a shard without a quorum must not hold up the others
+			ask(VerbConfirm, op.Moves[op.Next].Shard, "")
 		}
 	case meta.PhasePrepare, meta.PhaseCheckpoint:
 		ask(VerbConfirm, op.Left, "")

@@ -57,6 +57,10 @@ func Decide(v *meta.View, nowMs uint64, op *meta.Rescale, replies []Reply) (txn 
 		s.stepNode(replies)
 	case meta.PhaseMove:
 		s.stepMoves(replies)
+	case meta.PhaseVoters:
+		if s.succeeded(replies) {
+			s.phase = meta.PhaseDone
+		}
 	default:
 		s.stepRanges(replies)
 	}
@@ -69,6 +73,9 @@ func (s *step) fail(why string) {
 	s.phase, s.waiting = meta.PhaseFailed, why
 	if drains(s.op.Kind) && !s.spec.WasDraining {
 		s.also(meta.SetNodeStateTxn(s.v, s.spec.Node, meta.NodeMember))
+	}
+	if s.op.Kind == meta.OperationReplication {
+		s.also(meta.SetReplicationTxn(s.v, s.spec.OldReplication))
 	}
 }
 
@@ -93,7 +100,7 @@ func Abort(v *meta.View, nowMs, id uint64, why string) (broadcast.Txn, error) {
 		possible = s.abortMoves()
 	case meta.PhaseFreeze, meta.PhaseThaw:
 		s.phase = meta.PhaseThaw
-	case meta.PhasePrepare, meta.PhaseCheckpoint, meta.PhaseLeave:
+	case meta.PhasePrepare, meta.PhaseCheckpoint, meta.PhaseLeave, meta.PhaseVoters:
 		s.fail(why)
 	default:
 		possible = false

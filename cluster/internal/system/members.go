@@ -115,6 +115,17 @@ func (s *System) CheckJoined(ctx context.Context, v *meta.View, node base.NodeID
 	return s.awaitCommitted(ctx)
 }
 
+// CheckVoters fails until the committed configuration has the voters that it should have.
+func (s *System) CheckVoters(ctx context.Context, v *meta.View) error {
+	if err := s.FollowNodes(ctx, v); err != nil {
+		return err
+	}
+	if !s.HasMembers(s.WantedMembers(v)) && !s.HasMembers(s.wantedNow(v)) {
+		return fmt.Errorf("the voters of the system group are being changed: %w", base.ErrNotReady)
+	}
+	return s.awaitCommitted(ctx)
+}
+
 // CheckLeft fails until the committed configuration gives a draining node no vote.
 func (s *System) CheckLeft(ctx context.Context, node base.NodeID) error {
 	if !s.changingMembers.TryLock() { // a promotion that was decided before the drain ends first
