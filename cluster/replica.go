@@ -231,6 +231,9 @@ func (r *replica) openStore(rec *meta.Shard) error {
 	if err == nil {
 		err = r.openMachine(name)
 	}
+	if err == nil {
+		err = r.checkNotParent(rec)
+	}
 	if errors.Is(err, base.ErrCorrupt) {
 		if name, err = r.startAnew(err); err == nil {
 			err = r.openMachine(name)

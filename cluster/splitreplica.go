@@ -102,6 +102,17 @@ func (r *replica) startsFromParent(rec *meta.Shard) (bool, error) {
 	return err == nil && len(own) == 0, err
 }
 
+// checkNotParent closes a child's store that is still the parent's copy, as cluster version
+// 3 left it on the memory engine until the first flush. The child's snapshot has the data.
+func (r *replica) checkNotParent(rec *meta.Shard) error {
+	if h := r.machine.Header(); rec.Origin == nil || h.Birth == 0 || h.Group != rec.Origin.Parent {
+		return nil
+	}
+	r.closeStore()
+	r.machine = nil
+	return fmt.Errorf("the store is still that of the parent %s: %w", rec.Origin.Parent, base.ErrCorrupt)
+}
+
 // openChild makes the parent's files the replica's first store and snapshot. A crash
 // before the snapshot is there starts it over.
 func (r *replica) openChild(rec *meta.Shard) error {
@@ -119,6 +130,9 @@ func (r *replica) openChild(rec *meta.Shard) error {
 	header, err := raftfsm.BecomeChild(store.Store, raftfsm.Child{Parent: o.Parent, Birth: rec.Birth, Index: o.Index, Term: childTerm,
 		Split: raftfsm.Split{Epoch: o.Epoch, At: keygroup.Group(rec.Lo), Child: r.ID}})
 	cut := filepath.Join(r.snaps.Incoming(), "tmp-child")
+	if err == nil {
+		err = store.Flush() // a checkpoint does not make the store itself durable
+	}
 	if err == nil {
 		err = store.Checkpoint(cut)
 	}
