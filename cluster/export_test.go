@@ -337,3 +337,10 @@ func (n *Node) HoldOpenings() (release func()) {
 
 // AgeSplit makes the split that created a shard an hour old.
 func (n *Node) AgeSplit(child base.GroupID) { n.splitOff.Store(child, time.Now().Add(-time.Hour)) }
+
+// Demote begins to take a node's vote in a shard that this node leads.
+func (n *Node) Demote(g base.GroupID, node base.NodeID) {
+	if r, err := n.replicaOf(g); err == nil {
+		r.Raft.DemoteVoter(raft.ServerID(base.MakeReplicaID(node, 1)), 0, time.Second)
+	}
+}

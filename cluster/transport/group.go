@@ -53,6 +53,9 @@ type GroupOptions struct {
 	// A follower's success reaches raft only after that. Nil: entries are durable before
 	// they are sent.
 	AwaitDurable func(index uint64, cancel <-chan struct{}) error
+	// BeforeVote sees a vote or pre-vote request right before raft does, and may change
+	// its header. It must not block. May be nil.
+	BeforeVote func(header *raft.RPCHeader, lastTerm, lastIndex uint64)
 }
 
 // SnapshotMeta describes a snapshot that a leader sends.
@@ -274,6 +277,8 @@ func (g *Group) pump() {
 				continue
 			}
 			in.cmd = m
+		} else if g.opts.BeforeVote != nil {
+			g.beforeVote(in.cmd)
 		}
 		select {
 		case g.consumer <- raft.RPC{Command: in.cmd, Reader: in.reader, RespChan: answer}:
@@ -290,6 +295,15 @@ func (g *Group) pump() {
 			in.respond(nil, g.gone())
 			return
 		}
+	}
+}
+
+func (g *Group) beforeVote(cmd any) {
+	switch m := cmd.(type) {
+	case *raft.RequestVoteRequest:
+		g.opts.BeforeVote(&m.RPCHeader, m.LastLogTerm, m.LastLogIndex)
+	case *raft.RequestPreVoteRequest:
+		g.opts.BeforeVote(&m.RPCHeader, m.LastLogTerm, m.LastLogIndex)
 	}
 }
 

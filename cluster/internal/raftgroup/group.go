@@ -67,6 +67,8 @@ type Group struct {
 	Pulse pulse
 	// transfers guards raft against a second transfer of its office (CL7).
 	transfers transfers
+	// stalled belongs to beforeVote.
+	stalled stalledElection
 	// ended ends when raft's goroutines have; end says so.
 	ended context.Context
 	end   context.CancelFunc
@@ -157,7 +159,7 @@ func (g *Group) Start(t *transport.Transport, h Hooks, bootstrap *raft.Configura
 	}
 	g.early = &earlyLog{LogStore: snapshotLogs{quietLogs{logs, g}, h.Snaps}, replicated: g.needsFollowers, spawn: g.Spawn}
 	wire, err := t.Group(g.ID, transport.GroupOptions{Local: conf.LocalID, PrepareSnapshot: h.Prepare, SnapshotRefused: h.Refused,
-		AwaitDurable: g.early.awaitDurable, Beat: g.opts.ElectionTimeout / 4,
+		AwaitDurable: g.early.awaitDurable, BeforeVote: g.beforeVote, Beat: g.opts.ElectionTimeout / 4,
 		HasSnapshot:  func(m transport.SnapshotMeta) (bool, error) { return g.HasSnapshot(h.Snaps, m) },
 		SnapshotOver: func(index uint64) (uint64, error) { return g.snapshotOver(h.Snaps, index) }})
 	if err != nil {

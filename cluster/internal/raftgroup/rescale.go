@@ -91,10 +91,7 @@ func (g *Group) Campaign(firstTerm uint64) {
 			return
 		}
 		if 2*(len(g.PollMembers())+1) > len(voters) && g.Guard.HighestTerm() == firstTerm {
-			req := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
-			if err := g.Wire.TimeoutNow(raft.ServerID(g.Replica), g.Wire.LocalAddr(), req, &raft.TimeoutNowResponse{}); err != nil {
-				g.Logger.Debug("starting the first election", "error", err)
-			}
+			g.startElection()
 			return
 		}
 		select {
