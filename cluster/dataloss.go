@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/keelstate/keelstate/cluster/internal/ancestry"
@@ -43,8 +45,8 @@ func AcceptDataLoss(dir string, now time.Time, without ...base.NodeID) (err erro
 	if r.Before == nil {
 		r.Before = known
 	}
-	if nodes := len(known) + 1; nodes > 1 && 2*len(without) >= nodes {
-		return base.Invalid("without", fmt.Sprintf("a majority of the %d nodes must remain; otherwise restore a checkpoint", nodes))
+	if err := checkMajorityRemains(dir, known, without); err != nil {
+		return err
 	}
 	// The directory cannot know which epochs came after it, so its new one is the time.
 	epoch := max(r.Own.Epoch+1, id.History.Epoch+1, uint64(max(now.UnixMilli(), 0)))
@@ -63,6 +65,25 @@ func AcceptDataLoss(dir string, now time.Time, without ...base.NodeID) (err erro
 		r.Peers[peer] = ancestry.History{Epoch: (max(known[peer].Epoch, 1) + excludedEpoch - 1) / excludedEpoch * excludedEpoch}
 	}
 	return ancestry.Save(vfs.OS, dir, r)
+}
+
+// checkMajorityRemains counts members only. The boot history also remembers removed nodes,
+// to refuse them; the address book forgets them.
+func checkMajorityRemains(dir string, known map[base.NodeID]ancestry.History, without []base.NodeID) error {
+	var book addressBook
+	if err := book.open(dir); err != nil {
+		return err
+	}
+	members := slices.Collect(maps.Keys(book.all()))
+	if len(members) == 0 && !book.alone { // the file is lost
+		members = slices.Collect(maps.Keys(known))
+	}
+	nodes := len(members) + 1
+	if left := len(slices.DeleteFunc(members, func(m base.NodeID) bool { return slices.Contains(without, m) })) + 1; 2*left <= nodes {
+		return base.Invalid("without", fmt.Sprintf("a majority of the %d nodes must remain; with fewer, start the nodes that are left and run "+
+			"keelctl cluster recover, or restore a checkpoint", nodes))
+	}
+	return nil
 }
 
 func excluded(h ancestry.History) bool {
