@@ -213,7 +213,7 @@ func (n *Node) Declare(ctx context.Context, d state.Declaration) (got state.Decl
 }
 
 func (n *Node) declare(ctx context.Context, d state.Declaration, mayChange bool) (got state.Declaration, created bool, rev base.Revision, err error) {
-	s, err := n.founded()
+	s, err := n.serving()
 	if err != nil {
 		return got, false, 0, err
 	}
@@ -269,7 +269,7 @@ func clientDeclaration(d *meta.Declaration) (state.Declaration, error) {
 
 // Drop drops a state on every shard.
 func (n *Node) Drop(ctx context.Context, keyspace, name string) (base.Revision, error) {
-	s, err := n.founded()
+	s, err := n.serving()
 	if err != nil {
 		return 0, err
 	}
@@ -289,7 +289,7 @@ func (n *Node) Drop(ctx context.Context, keyspace, name string) (base.Revision, 
 
 // States lists the declared states, of one keyspace or of all.
 func (n *Node) States(ctx context.Context, keyspace string) ([]state.Declaration, base.Revision, error) {
-	s, err := n.founded()
+	s, err := n.serving()
 	if err != nil {
 		return nil, 0, err
 	}
@@ -318,7 +318,7 @@ func (n *Node) OpenSession(ctx context.Context, lease time.Duration) (base.Sessi
 
 // openSession lets pick choose the id, from the next free one upwards.
 func (n *Node) openSession(ctx context.Context, lease time.Duration, pick func(base.SessionID) base.SessionID) (base.SessionID, base.Revision, time.Duration, error) {
-	s, err := n.founded()
+	s, err := n.serving()
 	if err != nil {
 		return 0, 0, 0, err
 	}

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -101,6 +102,9 @@ func (n *Node) initUntil(ctx context.Context, spec FoundSpec) (*FoundReply, erro
 				return nil, err
 			}
 		}
+		if waiting, err := n.awaitEmptyPeers(ctx, peers); waiting != nil || err != nil {
+			return waiting, err
+		}
 		if err := n.found(spec); err != nil {
 			return nil, err
 		}
@@ -147,7 +151,7 @@ func (n *Node) forwardInit(ctx context.Context, to base.NodeID, spec FoundSpec) 
 		var a admitted
 		raw, err := n.transport.Call(ctx, to, methodAdmission, msg)
 		var refused *base.Error
-		if errors.As(err, &refused) && refused.Field == "restore" {
+		if errors.As(err, &refused) && (refused.Field == "restore" || errors.Is(err, base.ErrAlreadyFounded)) {
 			return nil, err // the founder can be reached, and says what is wrong with the checkpoint
 		}
 		if err == nil {
@@ -161,12 +165,12 @@ func (n *Node) forwardInit(ctx context.Context, to base.NodeID, spec FoundSpec) 
 		}
 		if !base.SentinelOf(err).Retryable || time.Since(start) > forwardPatience {
 			addr, _ := n.resolve(to)
-			return nil, &base.Error{Cause: err, Field: "nodes", Ordinal: -1,
-				Hint: fmt.Sprintf("node %s at %s founds the cluster and could not; start it, check its address, and repeat the same init", to, addr)}
+			return nil, cmp.Or(n.notAdmittedBy(to, err), error(&base.Error{Cause: err, Field: "nodes", Ordinal: -1,
+				Hint: fmt.Sprintf("node %s at %s founds the cluster and could not; start it, check its address, and repeat the same init", to, addr)}))
 		}
 		select {
 		case <-ctx.Done():
-			return nil, fmt.Errorf("waiting for founder %s: %w: %w", to, base.ErrUnavailable, err)
+			return nil, cmp.Or(n.notAdmittedBy(to, err), fmt.Errorf("waiting for founder %s: %w: %w", to, base.ErrUnavailable, err))
 		case <-time.After(50 * time.Millisecond):
 		}
 	}

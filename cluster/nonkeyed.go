@@ -16,7 +16,7 @@ import (
 
 // NonKeyed is this node's service of broadcast maps and operator lists.
 func (n *Node) NonKeyed() (*service.Service, error) {
-	s, err := n.founded()
+	s, err := n.serving()
 	if err != nil {
 		return nil, err
 	}

@@ -275,7 +275,7 @@ func (f *founding) look(ctx context.Context) {
 // note says on stderr what has changed.
 func (f *founding) note(phase, problem string, fetches []*keelstatepb.ShardFetch) {
 	f.phase, f.problem, f.fetches = phase, problem, fetches
-	f.bar.say(fmt.Sprintf("initialization %s: %s", f.operation, f.text()))
+	f.bar.say(strings.TrimSpace("initialization "+f.operation) + ": " + f.text())
 	f.bar.draw(fetchMeter(fetches))
 }
 
@@ -298,6 +298,8 @@ func (f *founding) report() error {
 		return err
 	case f.phase == phaseFailed:
 		return &unhealthy{"the initialization failed: " + f.text()}
+	case f.operation == "":
+		return &unhealthy{"the initialization has not started: " + f.problem + "; then repeat the command"}
 	case len(f.stuck) > 0:
 		return &unhealthy{stuckText(f.stuck[0]) + ", and the same command follows them. To restore another checkpoint, stop the nodes and begin with empty data directories"}
 	}
