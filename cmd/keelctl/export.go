@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	keel "github.com/keelstate/keelstate/client"
-	"github.com/keelstate/keelstate/cmd/keelctl/internal/bulk"
+	"github.com/keelstate/keelstate/cmd/internal/bulk"
 )
 
 type exportFlags struct {

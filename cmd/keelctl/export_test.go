@@ -12,7 +12,7 @@ import (
 	"github.com/keelstate/keelstate/client/keeltest/cluster"
 )
 
-const bulkGolden = "internal/bulk/testdata/golden/v1/"
+const bulkGolden = "../internal/bulk/testdata/golden/v1/"
 
 // shell runs command lines against a cluster.
 type shell struct {

@@ -16,14 +16,15 @@ import (
 	"github.com/spf13/cobra"
 
 	keel "github.com/keelstate/keelstate/client"
-	"github.com/keelstate/keelstate/cmd/keelctl/internal/bulk"
+	"github.com/keelstate/keelstate/cmd/internal/bulk"
 )
 
 type importFlags struct {
-	format, text, eventTime string
-	columns                 bulk.Columns
-	state                   keel.Declaration
-	importer                bulk.Importer
+	format, eventTime, badRows string
+	dialect                    dialectFlags
+	columns                    bulk.Columns
+	state                      keel.Declaration
+	importer                   bulk.Importer
 }
 
 // partlyImported is a failure after records were written, or may have been.
@@ -47,7 +48,8 @@ With NAME, each row or line is one record for that state. Without it, FILE is a
 JSON Lines export, and KEYSPACE gives its keyspace a new name.
 
 The progress is stored with the data. After a failure or a kill, repeat the
-command: no record is applied twice. The first bad line stops the import.
+command: no record is applied twice. The first bad line stops the import,
+unless --bad-rows names a file for such lines.
 Give a file whose name is reused, such as a daily one, its own --id each time.
 
 Nothing is cleared first. A new import of an export stops at a list, reducing or
@@ -72,8 +74,9 @@ aggregating state that has data, unless you give --append.`,
 	f.StringSliceVar(&o.columns.UserKey, "user-key-column", nil, "the same for the user key of a map (default userKey)")
 	f.StringSliceVar(&o.columns.Value, "value-column", nil, "column or field of the value; several make a JSON object; . is a whole JSON line (default value)")
 	f.StringVar(&o.columns.Namespace, "namespace-column", "", "column or field of the namespace (default namespace, if present)")
-	f.BoolVar(&o.columns.DecimalComma, "decimal-comma", false, "CSV floats are written as 1234,5")
-	f.StringVar(&o.text, "text", "", "CSV text with outer spaces or an export's apostrophe: keep, trim or unescape (default: stop)")
+	f.BoolVar(&o.columns.NoNamespace, "no-namespace", false, "ignore a column or field that is named namespace")
+	f.StringVar(&o.badRows, "bad-rows", "", "write rows that cannot be read to this `file`, and continue (default: stop)")
+	o.dialect.register(f)
 	f.StringVar((*string)(&o.state.Kind), "kind", "", "declare the state as value, list, map, reducing or aggregating")
 	f.StringVar(&o.state.Function, "function", "", "with --kind, as in state declare")
 	for name, t := range map[string]*keel.Type{"key-type": &o.state.KeyType, "user-key-type": &o.state.UserKeyType, "value-type": &o.state.ValueType} {
@@ -87,14 +90,20 @@ func (o *importFlags) check(cmd *cobra.Command, args []string) (err error) {
 	switch {
 	case slices.Contains(args, ""):
 		return errors.New("FILE, KEYSPACE and NAME must not be empty")
-	case len(args) < 3 && slices.ContainsFunc([]string{"kind", "key-column", "user-key-column", "value-column", "namespace-column", "text"}, given):
-		return errors.New("--kind, --text and the column flags need a state: keelctl import FILE KEYSPACE NAME")
+	case len(args) < 3 && slices.ContainsFunc([]string{"kind", "key-column", "user-key-column", "value-column", "namespace-column", "text",
+		"no-namespace", "bad-rows", "columns", "separator", "quotes", "encoding", "decimal-point"}, given):
+		return errors.New("--kind, --bad-rows and the flags for columns and text need a state: keelctl import FILE KEYSPACE NAME")
 	case o.state.Kind == "" && slices.ContainsFunc([]string{"key-type", "user-key-type", "value-type", "function"}, given):
 		return errors.New("types and --function declare a state; add --kind")
-	case !slices.Contains([]string{"", bulk.TextKeep, bulk.TextTrim, bulk.TextUnescape}, o.text):
-		return fmt.Errorf("--text: %q is none of keep, trim, unescape", o.text)
+	case o.columns.NoNamespace && o.columns.Namespace != "":
+		return errors.New("give either --namespace-column or --no-namespace")
+	case given("bad-rows") && (o.badRows == "" || o.badRows == "-"):
+		return errors.New("--bad-rows: name a file")
 	case len(o.importer.ID) > 255:
 		return errors.New("--id: use at most 255 bytes")
+	}
+	if err := o.dialect.check(); err != nil {
+		return err
 	}
 	if o.state.Kind != keel.KindMap && !given("user-key-type") {
 		o.state.UserKeyType = keel.Type{}
@@ -129,7 +138,7 @@ func (a *app) runImport(cmd *cobra.Command, path string, o *importFlags) error {
 		return bytesMeter(in.read.Load(), in.size), im.Imported.Load() + im.Skipped.Load()
 	})
 	im.Client, im.Patience, im.Note = a.client, patience, note
-	err = o.load(ctx, in)
+	err = o.loadKeepingBadRows(ctx, in, path)
 	stop()
 	switch {
 	case errors.Is(err, io.ErrUnexpectedEOF):
@@ -143,12 +152,17 @@ func (a *app) runImport(cmd *cobra.Command, path string, o *importFlags) error {
 		return &partlyImported{err, imported + skipped}
 	case err != nil:
 		return err
+	case im.Rejected.Load() > 0 && imported+skipped == 0:
+		return fmt.Errorf("none of the %d rows can be read; they are in %s", im.Rejected.Load(), o.badRows)
+	case im.Rejected.Load() > 0:
+		a.prose("note: rows that were not imported: %d; correct them in %s and import that file", im.Rejected.Load(), o.badRows)
 	case imported+skipped == 0:
 		a.prose("note: the input has no records")
 	case imported == 0:
 		a.prose("note: all of it was imported before; to apply it again, give a new --id")
 	}
 	return a.printDone("Import", record{{Name: "id", Value: im.ID}, {Name: "imported", Value: imported}, {Name: "skipped", Value: skipped},
+		{Name: "rejected", Value: im.Rejected.Load(), Wide: o.badRows == ""},
 		{Name: "seconds", Value: float64(time.Since(began).Milliseconds()) / 1000}, {Name: "dryRun", Value: im.DryRun, Wide: !im.DryRun}})
 }
 
@@ -159,10 +173,22 @@ func (o *importFlags) load(ctx context.Context, source io.Reader) error {
 	in := bufio.NewReader(source)
 	head, _ := in.Peek(16) // the pipe repeats its error
 	if o.format == formatCSV || o.format == "" && !bytes.HasPrefix(bytes.TrimLeft(head, "\ufeff \t\r\n"), []byte("{")) {
-		return o.importer.CSV(ctx, in, o.state, o.columns, o.text)
+		return o.importer.CSV(ctx, in, o.state, o.columns, o.dialect.Dialect)
 	}
-	if o.text != "" || o.columns.DecimalComma {
-		return usage(errors.New("--text and --decimal-comma are for CSV; leave them out"))
+	if d := o.dialect; d.Text != "" || d.Decimal != 0 || len(d.Names) > 0 || d.Separator != 0 || d.Quotes != "" {
+		return usage(errors.New("--text, --columns, --separator, --quotes, --decimal-point and --decimal-comma are for CSV; leave them out"))
 	}
-	return o.importer.JSONLines(ctx, in, o.state, o.columns)
+	return o.importer.JSONLines(ctx, in, o.state, o.columns, o.dialect.Dialect)
+}
+
+func (o *importFlags) loadKeepingBadRows(ctx context.Context, source io.Reader, path string) error {
+	if o.badRows == "" {
+		return o.load(ctx, source)
+	}
+	file, err := openBadRows(o.badRows, path)
+	if err != nil {
+		return err
+	}
+	o.importer.BadRows = file
+	return cmp.Or(o.load(ctx, source), file.Close())
 }

@@ -20,7 +20,49 @@ type Header struct {
 	// Text is the line as written. Below is the first line after it that is not empty.
 	Text, Below string
 	// Titled says that other text comes before it.
-	Titled bool
+	Titled    bool
+	Separator rune
+}
+
+func (r *Reader) candidates() string {
+	if r.options.Separator != 0 {
+		return string(r.options.Separator)
+	}
+	return separators
+}
+
+// useNames takes the separator that cuts the first row into as many fields as there are names.
+func (r *Reader) useNames(columns []string) error {
+	names := r.options.Names
+	for _, c := range columns {
+		if len(find(names, c)) != 1 {
+			return fmt.Errorf("the given columns must name %q once (needed: %s)", c, strings.Join(columns, ", "))
+		}
+	}
+	first, err := r.nonEmpty()
+	if err != nil && !errors.Is(err, io.EOF) {
+		return err
+	}
+	first.text = strings.TrimPrefix(first.text, "\ufeff")
+	fitting := []rune(r.candidates())
+	if err == nil && len(fitting) > 1 && len(names) > 1 {
+		fitting = slices.DeleteFunc(fitting, func(separator rune) bool {
+			r.separator = separator
+			fields, q := r.split(first.text)
+			return q == wellQuoted && (len(fields) < len(names) || filled(fields) > len(names)) || q == quoteStray || len(fields) == 0
+		})
+		if len(fitting) == 0 {
+			return first.refuse(fmt.Sprintf("no separator cuts it into the %d given columns", len(names)))
+		} else if len(fitting) > 1 {
+			return first.refuse(fmt.Sprintf("the separator may be %q or %q", fitting[0], fitting[1]))
+		}
+	}
+	r.separator = fitting[0]
+	r.lines.putBack(first)
+	r.header = Header{Text: strings.Join(names, string(r.separator))}
+	err = r.useHeader(first, names, columns)
+	r.named = r.width
+	return err
 }
 
 // findHeader takes the first line that names all columns under some separator. If
@@ -35,7 +77,7 @@ func (r *Reader) findHeader(columns []string) error {
 		if err != nil {
 			return err
 		}
-		for _, r.separator = range separators {
+		for _, r.separator = range r.candidates() {
 			names, _ := r.split(strings.TrimPrefix(l.text, "\ufeff")) // a title need not be CSV
 			missing := slices.DeleteFunc(slices.Clone(columns), func(c string) bool { return len(find(names, c)) > 0 })
 			if len(missing) == 0 {
@@ -62,7 +104,12 @@ func (r *Reader) useHeader(l line, names, columns []string) error {
 		}
 		r.columns = append(r.columns, at[0])
 	}
-	r.width, r.named = len(names), filled(names)
+	r.names, r.width, r.named, r.header.Separator = names, len(names), filled(names), r.separator
+	separator := string(r.separator)
+	if n := strings.Count(strings.TrimRight(l.text, separator+" "), separator); r.options.Unpad && n > 0 {
+		r.spaceAfter = strings.Count(l.text, separator+" ") >= n
+		r.spaceBefore = r.spaceAfter && strings.Contains(l.text, " "+separator)
+	}
 	below, err := r.nonEmpty()
 	if err == nil {
 		r.header.Below = below.text
@@ -76,8 +123,7 @@ func (r *Reader) useHeader(l line, names, columns []string) error {
 // Optional adds a column to the wanted ones, if the header has it. It returns its
 // position in Record.Raw, or -1.
 func (r *Reader) Optional(column string) int {
-	names, _ := r.split(strings.TrimPrefix(r.header.Text, "\ufeff")) // it was split before
-	at := find(names, column)
+	at := find(r.names, column)
 	if len(at) == 0 || slices.Contains(r.columns, at[0]) {
 		return -1
 	}

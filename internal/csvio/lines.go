@@ -9,6 +9,7 @@ import (
 	"io"
 	"strings"
 
+	"golang.org/x/text/encoding"
 	"golang.org/x/text/encoding/unicode"
 )
 
@@ -28,9 +29,11 @@ type lineReader struct {
 	number int64
 	ahead  []line // read and put back
 	err    error  // that ended the input
+	// decoded says that an encoding was given, whose decoder replaces invalid bytes.
+	decoded bool
 }
 
-func newLineReader(r io.Reader, size int) (*lineReader, error) {
+func newLineReader(r io.Reader, size int, enc encoding.Encoding) (*lineReader, error) {
 	l := &lineReader{in: bufio.NewReaderSize(r, size), size: size}
 	if string(l.peek(2)) == "\x1f\x8b" {
 		gz, err := gzip.NewReader(l.in)
@@ -41,6 +44,8 @@ func newLineReader(r io.Reader, size int) (*lineReader, error) {
 	}
 	if mark := string(l.peek(2)); mark == "\xff\xfe" || mark == "\xfe\xff" {
 		l.in = bufio.NewReaderSize(unicode.UTF16(unicode.LittleEndian, unicode.ExpectBOM).NewDecoder().Reader(l.in), size)
+	} else if enc != nil && string(l.peek(3)) != "\ufeff" {
+		l.in, l.decoded = bufio.NewReaderSize(enc.NewDecoder().Reader(l.in), size), true
 	}
 	if string(l.peek(4)) == "PK\x03\x04" {
 		return nil, errors.New("the input is a ZIP archive or a spreadsheet workbook; save it as CSV")
@@ -98,14 +103,27 @@ func (l *lineReader) next() (line, error) {
 	return line{l.number, strings.TrimSuffix(strings.TrimSuffix(text, "\n"), "\r"), long, strings.HasSuffix(text, "\r\n")}, nil
 }
 
+// check refuses a line that was not read as it is written.
+func (l *lineReader) check(got line) *LineError {
+	switch {
+	case got.long:
+		return got.refuse(fmt.Sprintf("longer than %d bytes", l.size))
+	case l.decoded && strings.ContainsRune(got.text, '\ufffd'):
+		bad := got.refuse("it has bytes that the given encoding lacks; name the file's encoding")
+		bad.Source = ""
+		return bad
+	}
+	return nil
+}
+
 func (l *lineReader) putBack(lines ...line) { l.ahead = append(lines, l.ahead...) }
 
 // Lines reads text that is not a table, with the encodings and line ends of Reader.
 type Lines struct{ lines *lineReader }
 
-// NewLines returns a reader of lines of up to maxBytes.
-func NewLines(in io.Reader, maxBytes int) (Lines, error) {
-	lines, err := newLineReader(in, maxBytes)
+// NewLines returns a reader of lines of up to maxBytes. enc is as in Options.
+func NewLines(in io.Reader, maxBytes int, enc encoding.Encoding) (Lines, error) {
+	lines, err := newLineReader(in, maxBytes, enc)
 	return Lines{lines}, err
 }
 
@@ -113,11 +131,11 @@ func NewLines(in io.Reader, maxBytes int) (Lines, error) {
 func (r Lines) Next() (Record, error) {
 	for {
 		l, err := r.lines.next()
-		if l.long {
-			return Record{}, l.refuse(fmt.Sprintf("longer than %d bytes", r.lines.size))
+		if bad := r.lines.check(l); bad != nil {
+			return Record{}, bad
 		}
 		if text := trim(l.text); text != "" || err != nil {
-			return Record{Line: l.number, Text: text}, err
+			return Record{Line: l.number, Text: text, Source: l.text}, err
 		}
 	}
 }

@@ -1,29 +1,45 @@
 package csvio
 
 import (
-	"encoding/csv"
-	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode"
+
+	"golang.org/x/text/encoding"
 )
+
+// Options say what cannot be detected. The zero value reads UTF-8 with a header.
+type Options struct {
+	// Encoding is that of a file without a byte order mark.
+	Encoding encoding.Encoding
+	// Names are the columns of a file without a header.
+	Names     []string
+	Separator rune
+	Quotes    Quotes
+	// WellFormed recognizes the header of a program that quotes correctly.
+	WellFormed func(header string) bool
+	// KeepCRLF keeps CRLF inside a quoted field. Otherwise it becomes LF.
+	KeepCRLF bool
+	// Unpad removes the spaces at separators, if the header has one after each.
+	Unpad bool
+}
 
 // Reader reads named columns of a table. It detects gzip, UTF-16 with a byte order
 // mark, the line end and the separator (comma, semicolon, tab or bar). It skips
 // titles above the header and rows without content.
 type Reader struct {
-	// KeepCRLF keeps CRLF inside a quoted field. Otherwise it becomes LF.
-	KeepCRLF bool
-
+	options   Options
 	lines     *lineReader
 	header    Header
+	names     []string
 	separator rune
 	columns   []int // where the wanted columns are
 	width     int   // fields of the header
 	named     int   // the same without unnamed ones at its end
+
+	spaceBefore, spaceAfter bool // a separator is padded
 }
 
 // Record is one row.
@@ -33,6 +49,9 @@ type Record struct {
 	Text string
 	// Raw holds the wanted columns in the order asked for, with their spaces.
 	Raw []string
+	// All holds every column, and Source every line of the row.
+	All    []string
+	Source string
 }
 
 // Field returns a wanted column without surrounding spaces.
@@ -40,7 +59,9 @@ func (r Record) Field(i int) string { return trim(r.Raw[i]) }
 
 // Refuse returns the error for a row whose content the caller cannot use.
 func (r Record) Refuse(reason string) *LineError {
-	return line{number: r.Line, text: r.Text}.refuse(reason)
+	bad := line{number: r.Line, text: r.Text}.refuse(reason)
+	bad.Source = r.Source
+	return bad
 }
 
 // LineError is a line that cannot be used.
@@ -48,23 +69,40 @@ type LineError struct {
 	Line   int64
 	Text   string // its beginning, if it is long
 	Reason string
+	// Source is the whole row. It is empty if the row is too long or its end is uncertain.
+	Source string
+	// Quoting says that other Options.Quotes may read the row.
+	Quoting bool
 }
 
 func (e *LineError) Error() string { return fmt.Sprintf("line %d: %s: %q", e.Line, e.Reason, e.Text) }
 
 func (l line) refuse(reason string) *LineError {
-	return &LineError{Line: l.number, Text: l.text[:min(len(l.text), 200)], Reason: reason}
+	bad := &LineError{Line: l.number, Text: l.text[:min(len(l.text), 200)], Reason: reason}
+	if !l.long {
+		bad.Source = l.text
+	}
+	return bad
 }
 
 // NewReader reads up to the header that has the columns, in any order and among
 // others. Memory use is proportional to maxRowBytes.
 func NewReader(in io.Reader, columns []string, maxRowBytes int) (*Reader, error) {
-	lines, err := newLineReader(in, maxRowBytes)
+	return Options{}.NewReader(in, columns, maxRowBytes)
+}
+
+// NewReader is the function NewReader with options.
+func (o Options) NewReader(in io.Reader, columns []string, maxRowBytes int) (*Reader, error) {
+	lines, err := newLineReader(in, maxRowBytes, o.Encoding)
 	if err != nil {
 		return nil, err
 	}
-	r := &Reader{lines: lines}
-	if err := r.findHeader(columns); err != nil {
+	r := &Reader{options: o, lines: lines}
+	begin := r.findHeader
+	if len(o.Names) > 0 {
+		begin = r.useNames
+	}
+	if err := begin(columns); err != nil {
 		return nil, err
 	}
 	return r, nil
@@ -80,16 +118,22 @@ func (r *Reader) Next() (Record, error) {
 		if err != nil {
 			return Record{}, err
 		}
-		if l.long {
-			return Record{}, l.refuse(fmt.Sprintf("longer than %d bytes", r.lines.size))
+		if bad := r.lines.check(l); bad != nil {
+			return Record{}, bad
 		}
-		fields, err := r.split(l.text)
-		if errors.Is(err, csv.ErrQuote) && oddQuotes(l.text) {
-			fields, err = r.continued(l)
+		record := Record{Line: l.number, Text: l.text, Source: l.text, Raw: make([]string, len(r.columns))}
+		fields, q := r.split(l.text)
+		if q == quoteOpen {
+			var bad *LineError
+			if fields, record.Source, bad = r.continued(l); bad != nil {
+				return Record{}, bad
+			}
 		}
 		switch {
-		case err != nil:
-			return Record{}, l.refuse(err.Error())
+		case q == quoteStray:
+			bad := l.refuse("a cell has text outside its quotation marks")
+			bad.Quoting = true
+			return Record{}, bad
 		case filled(fields) == 0:
 			continue
 		case !r.fits(fields):
@@ -99,7 +143,7 @@ func (r *Reader) Next() (Record, error) {
 			}
 			return Record{}, l.refuse(reason)
 		}
-		record := Record{Line: l.number, Text: l.text, Raw: make([]string, len(r.columns))}
+		record.All = fields
 		for i, at := range r.columns {
 			record.Raw[i] = fields[at]
 		}
@@ -123,59 +167,6 @@ func (r *Reader) fits(fields []string) bool {
 		return filled(fields) <= r.named && slices.Contains(r.columns, r.named-1)
 	}
 	return len(fields) >= r.named
-}
-
-// continued reads the rest of a row with a line break in a quoted field. If that
-// gives no valid row, the quote was a stray one and the lines are put back.
-func (r *Reader) continued(last line) ([]string, error) {
-	var taken []line
-	for text := []byte(last.text); len(text) < r.lines.size; {
-		l, err := r.lines.next()
-		if err != nil {
-			break // next returns it again
-		}
-		if r.KeepCRLF && last.crlf {
-			text = append(text, "\r\r"...) // encoding/csv removes one
-		}
-		taken, last = append(taken, l), l
-		text = append(append(text, '\n'), l.text...)
-		if oddQuotes(l.text) {
-			if fields, err := r.split(string(text)); err == nil && len(text) < r.lines.size && r.fits(fields) {
-				return fields, nil
-			}
-			break
-		}
-	}
-	r.lines.putBack(taken...)
-	return nil, csv.ErrQuote
-}
-
-func oddQuotes(text string) bool { return strings.Count(text, `"`)%2 == 1 }
-
-// paddedField is a quoted field with the spaces around its quotes.
-var paddedField = regexp.MustCompile(` *("(?:[^"]|"")*") *`)
-
-// split parses one row. Rows without quotes, the usual ones, need no parser.
-func (r *Reader) split(text string) ([]string, error) {
-	if !strings.Contains(text, `"`) {
-		return strings.Split(text, string(r.separator)), nil
-	}
-	fields, err := r.parse(text)
-	if err != nil {
-		return r.parse(paddedField.ReplaceAllString(text, "$1"))
-	}
-	return fields, nil
-}
-
-func (r *Reader) parse(text string) ([]string, error) {
-	parser := csv.NewReader(strings.NewReader(text))
-	parser.Comma = r.separator
-	fields, err := parser.Read()
-	var syntax *csv.ParseError
-	if errors.As(err, &syntax) {
-		return nil, syntax.Err
-	}
-	return fields, err
 }
 
 // filled is the number of fields without the blank ones at the end.

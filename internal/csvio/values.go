@@ -14,26 +14,21 @@ import (
 )
 
 var (
-	numberSigns  = strings.NewReplacer("\u2212", "-", "\u00a0", " ", "\u202f", " ", ",", ".")
-	oneGroup     = regexp.MustCompile(`^[+-]?[1-9]\d{0,2}\.\d{3}$`)
-	spacedGroups = regexp.MustCompile(`^[+-]?\d{1,3}( \d{3})+(\.0+)?$`)
-	decimal      = regexp.MustCompile(`^[+-]?\d{1,30}(\.\d{0,30})?([eE][+-]?\d{1,2})?$`)
-	yearLast     = regexp.MustCompile(`^\d\d?[/-]\d\d?[/-]\d`)
+	decimal  = regexp.MustCompile(`^[+-]?\d{1,30}(\.\d{0,30})?([eE][+-]?\d{1,2})?$`)
+	yearLast = regexp.MustCompile(`^\d\d?[/-]\d\d?[/-]\d`)
 )
 
-// Int reads a whole number, also in forms such as 12.0, 12,0, 1.2e1 and 1 200. The
+// Int reads a whole number, also in forms such as 12.0, 12,0, 1.2e1 and 1,200,000. The
 // error is a predicate for a sentence about the value.
 func Int(text string) (int64, error) {
 	if n, err := strconv.ParseInt(text, 10, 64); err == nil {
 		return n, nil
 	}
-	text = numberSigns.Replace(width.Fold.String(text))
-	if oneGroup.MatchString(text) {
+	number := ReadNumber(text)
+	if number.Unsure != 0 {
 		return 0, errors.New("is ambiguous: the mark may separate thousands or decimals; write only digits")
 	}
-	if spacedGroups.MatchString(text) {
-		text = strings.ReplaceAll(text, " ", "")
-	}
+	text = number.Text
 	if decimal.MatchString(text) {
 		if n, ok := new(big.Rat).SetString(text); ok && n.IsInt() && n.Num().IsInt64() {
 			return n.Num().Int64(), nil

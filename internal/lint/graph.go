@@ -149,7 +149,7 @@ func mayImport() map[string][]string {
 		"api/apierr":                   {"internal/base", "api"},
 		"api/server":                   {"internal", "api", "cluster", "keygroup", "broadcast", "raftfsm", "engine/state"},
 		"client":                       {"internal", "client", "api", "keygroup"},
-		"cmd/keelctl":                  {"internal", "cmd/keelctl", "client", "api", "keygroup"},
+		"cmd/keelctl":                  {"internal", "cmd/internal", "cmd/keelctl", "client", "api", "keygroup"},
 		"examples":                     {"internal/base", "internal/buildinfo", "internal/csvio", "examples", "client", "api", "keygroup"},
 		"jepsen":                       {"internal/base", "internal/harness/procs", "jepsen", "client", "api/apierr", "keygroup"},
 		"jepsen/wire":                  {"internal/base", "internal/tuning", "api", "keygroup"},

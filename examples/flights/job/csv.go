@@ -117,7 +117,7 @@ func (c *Reader) Next() (Row, error) {
 func asBadLine(err error) error {
 	var bad *csvio.LineError
 	if errors.As(err, &bad) {
-		return (*BadLine)(bad)
+		return &BadLine{Line: bad.Line, Text: bad.Text, Reason: bad.Reason}
 	}
 	return err
 }

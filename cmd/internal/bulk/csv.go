@@ -11,6 +11,8 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"golang.org/x/text/encoding"
+
 	keel "github.com/keelstate/keelstate/client"
 	"github.com/keelstate/keelstate/internal/csvio"
 	"github.com/keelstate/keelstate/keygroup"
@@ -23,13 +25,25 @@ const (
 	TextUnescape = "unescape"
 )
 
+// Dialect says how a file is written, where that cannot be detected.
+type Dialect struct {
+	Encoding encoding.Encoding
+	// Names are the columns of a file without a header.
+	Names     []string
+	Separator rune
+	Quotes    csvio.Quotes
+	Text      string
+	// Decimal is the decimal mark, a point or a comma. The other one then separates thousands.
+	Decimal byte
+}
+
 var totalRow = regexp.MustCompile(`(?i)^\W*(grand total|totals?|sum)[:" ]*[,;|\t]`)
 
 type csvRow struct {
 	csvio.Record
-	at           map[string]int // positions in Raw, -1 for an optional column that is absent
-	text         string
-	decimalComma bool
+	at      map[string]int // positions in Raw, -1 for an optional column that is absent
+	text    string
+	numbers numbers
 }
 
 func (r *csvRow) filled(column string) bool {
@@ -42,13 +56,12 @@ func (r *csvRow) value(column string, t keel.Type) (any, error) {
 	switch {
 	case !utf8.ValidString(cell):
 		return nil, errEncoding
-	case t == keygroup.Float64 && r.decimalComma:
-		if strings.Contains(cell, ".") {
-			return nil, fmt.Errorf("%.40q has a point; with --decimal-comma write it like 1234,5", cell)
+	case t == keygroup.Float64 || t == keygroup.Int64 || t == keygroup.Int32:
+		plain, err := r.numbers.plain(r.Record, r.at[column], t == keygroup.Float64)
+		if err != nil {
+			return nil, err
 		}
-		cell = strings.Replace(trimmed, ",", ".", 1)
-	case t == keygroup.Float64 && strings.Contains(cell, ","):
-		return nil, fmt.Errorf("%.40q has a comma; remove thousands separators, or add --decimal-comma", cell)
+		cell = plain
 	case t != keygroup.String && t != keygroup.Bytes && t != keygroup.JSON:
 		cell = csvio.Unescape(trimmed)
 	case r.text == TextKeep:
@@ -88,27 +101,49 @@ func (r *csvRow) item(d *keel.Declaration, c Columns, nulls bool) (it keel.RawIt
 	return it, err
 }
 
-func csvRecords(in io.Reader, d keel.Declaration, c Columns, text string, note func(string)) (records, error) {
+// isExportHeader says that keelctl export wrote the file, which quotes correctly.
+func isExportHeader(header string) bool {
+	return slices.ContainsFunc([]keel.Kind{keel.KindValue, keel.KindMap, keel.KindAggregating}, func(k keel.Kind) bool {
+		return csvHeader(keel.Declaration{Kind: k}) == header+"\n"
+	})
+}
+
+func (f Dialect) open(in io.Reader, names []string) (*csvio.Reader, error) {
+	table, err := csvio.Options{Encoding: f.Encoding, Names: f.Names, Separator: f.Separator, Quotes: f.Quotes,
+		WellFormed: isExportHeader, KeepCRLF: true, Unpad: f.Text == ""}.NewReader(in, names, maxLineBytes)
+	switch bad, ok := errors.AsType[*csvio.LineError](err); {
+	case !ok:
+		return table, err
+	case len(f.Names) > 0:
+		return nil, fmt.Errorf("%w; name every column in --columns, and give --separator", err)
+	case !utf8.ValidString(bad.Source) || strings.Contains(bad.Source, "\x00"):
+		return nil, fmt.Errorf("%w; %w", err, errEncoding)
+	}
+	return nil, fmt.Errorf("%w; name your columns with --key-column and --value-column, or those of a file without a header with --columns", err)
+}
+
+// csvRecords also returns the header, if the file has one.
+func csvRecords(in io.Reader, d keel.Declaration, c Columns, f Dialect, note func(string)) (_ records, headerText string, _ error) {
 	c, err := c.resolve(d)
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
 	names := slices.Concat(c.Key, c.UserKey, c.Value)
 	if c.Namespace != "" {
 		names = append(names, c.Namespace)
 	}
-	table, err := csvio.NewReader(in, names, maxLineBytes)
-	if _, bad := errors.AsType[*csvio.LineError](err); bad {
-		return nil, fmt.Errorf("%w; name your columns with --key-column and --value-column", err)
-	} else if err != nil {
-		return nil, err
+	table, err := f.open(in, names)
+	if err != nil {
+		return nil, "", err
 	}
-	table.KeepCRLF = true
-	header := table.Header()
+	header, rows := table.Header(), &lookahead{table: table}
 	if header.Titled {
 		note(fmt.Sprintf("the header is line %d; the lines above it are not imported", header.Line))
 	}
-	r := &csvRow{at: map[string]int{}, text: text, decimalComma: c.DecimalComma}
+	if len(f.Names) == 0 {
+		headerText = header.Text
+	}
+	r := &csvRow{at: map[string]int{}, text: f.Text, numbers: numbers{decimal: f.Decimal, separator: header.Separator, rows: rows}}
 	for i, name := range names {
 		r.at[name] = i
 	}
@@ -120,20 +155,30 @@ func csvRecords(in io.Reader, d keel.Declaration, c Columns, text string, note f
 	nulls := d.Kind == keel.KindMap && !slices.Contains(names, "null")
 	return func() (it keel.RawItem, _ int64, err error) {
 		last := r.Record
-		if r.Record, err = table.Next(); err != nil {
+		if r.Record, err = rows.next(); err != nil {
 			if errors.Is(err, io.EOF) && totalRow.MatchString(last.Text) {
 				note(fmt.Sprintf("line %d looks like a spreadsheet's total, and is read as a record", last.Line))
 			}
-			return it, 0, err
+			return it, 0, withQuotesHint(err)
 		}
-		if (text == "" || text == TextTrim) && strings.TrimPrefix(r.Text, "\ufeff") == strings.TrimPrefix(header.Text, "\ufeff") {
+		if (f.Text == "" || f.Text == TextTrim) && strings.TrimPrefix(r.Text, "\ufeff") == strings.TrimPrefix(header.Text, "\ufeff") {
 			return it, 0, r.Refuse("it repeats the header; remove it, or import it with --text keep")
 		}
 		if it, err = r.item(&d, c, nulls); err != nil {
 			return it, 0, r.Refuse(err.Error())
 		}
 		return it, r.Line, nil
-	}, nil
+	}, headerText, nil
+}
+
+func withQuotesHint(err error) error {
+	if bad, ok := errors.AsType[*csvio.LineError](err); ok && bad.Quoting {
+		bad.Reason += "; if the file's quotation marks are text, add --quotes none"
+		if bad.Source == "" {
+			bad.Reason += ", else --quotes csv"
+		}
+	}
+	return err
 }
 
 // csvWriter formats the rows of one state.

@@ -123,7 +123,7 @@ func fromText(t keygroup.Type, text string) (any, error) {
 		switch {
 		case err != nil:
 			return nil, fmt.Errorf("%.40q %w, within the range of %s", text, err, t)
-		case strings.ContainsAny(text, "eE"):
+		case hidesDigits(text):
 			return nil, fmt.Errorf("%.40q may have been rounded; write all its digits", text)
 		case t == keygroup.Int64:
 			return n, nil
@@ -131,6 +131,14 @@ func fromText(t keygroup.Type, text string) (any, error) {
 		text = strconv.FormatInt(n, 10)
 	}
 	return keygroup.ParseText(t, text)
+}
+
+// hidesDigits says that an exponent stands for digits that are not written, as in 1.2E+11.
+func hidesDigits(text string) bool {
+	mantissa, exponent, found := strings.Cut(strings.ToLower(csvio.ReadNumber(text).Text), "e")
+	_, decimals, _ := strings.Cut(mantissa, ".")
+	n, err := strconv.Atoi(exponent)
+	return found && (err != nil || n > len(decimals))
 }
 
 func parseFloat(text string) (any, error) {

@@ -10,7 +10,7 @@ import (
 	"unicode/utf8"
 )
 
-var errEncoding = errors.New("the text is not UTF-8; save the file as UTF-8")
+var errEncoding = errors.New("the text is not UTF-8; give the file's encoding, such as --encoding windows-1252 for Excel's CSV in Western languages")
 
 // object is the members of a JSON object as written. Decoding with encoding/json would
 // silently replace bad characters and drop repeated members.

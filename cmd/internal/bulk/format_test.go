@@ -35,13 +35,13 @@ func survives(t *testing.T, d keel.Declaration, it keel.RawItem) {
 	}
 	line, err := appendJSONItem(nil, &d, it)
 	must(err)
-	r, err := newJSONReader(bytes.NewReader(line), true)
+	r, err := newJSONReader(bytes.NewReader(line), true, nil)
 	must(err)
 	fromLine, err := r.records(d, Columns{})
 	must(err)
 	table, err := new(csvWriter).appendItem([]byte(csvHeader(d)), &d, it)
 	must(err)
-	fromTable, err := csvRecords(bytes.NewReader(table), d, Columns{}, TextUnescape, nil)
+	fromTable, _, err := csvRecords(bytes.NewReader(table), d, Columns{}, Dialect{Text: TextUnescape}, nil)
 	must(err)
 	for text, next := range map[string]records{string(line): fromLine, string(table): fromTable} {
 		got, _, err := next()
@@ -66,7 +66,7 @@ func FuzzCSV(f *testing.F) {
 	f.Add(uint8(0), golden(f, "map.csv"))
 	f.Add(uint8(4), "title\rKey;userKey;value\ra;b;1e3")
 	f.Fuzz(func(t *testing.T, typ uint8, text string) {
-		next, err := csvRecords(strings.NewReader(text), mapOf(typ), Columns{}, TextUnescape, func(string) {})
+		next, _, err := csvRecords(strings.NewReader(text), mapOf(typ), Columns{}, Dialect{Text: TextUnescape}, func(string) {})
 		for err == nil {
 			var it keel.RawItem
 			if it, _, err = next(); err == nil {

@@ -30,9 +30,13 @@ type Importer struct {
 	Note     func(string)
 	// Append lets Export add to list, reducing and aggregating states that have data.
 	Append bool
+	// BadRows, if set, gets the rows that CSV and JSONLines cannot read, and they continue.
+	BadRows io.Writer
 
 	// Imported counts the records of this run, and Skipped those of earlier runs.
 	Imported, Skipped atomic.Int64
+	// Rejected counts the rows written to BadRows.
+	Rejected atomic.Int64
 	// Wrote says that this run has or may have written records.
 	Wrote atomic.Bool
 
@@ -48,17 +52,23 @@ func (im *Importer) wrote(err error) error {
 }
 
 // CSV loads a table into a state. A declaration without a kind names an existing state.
-func (im *Importer) CSV(ctx context.Context, in io.Reader, d keel.Declaration, c Columns, text string) error {
-	return im.keyed(ctx, d, func(d keel.Declaration) (records, error) { return csvRecords(in, d, c, text, im.Note) })
+func (im *Importer) CSV(ctx context.Context, in io.Reader, d keel.Declaration, c Columns, f Dialect) error {
+	return im.keyed(ctx, d, func(d keel.Declaration) (records, error) {
+		next, header, err := csvRecords(in, d, c, f, im.Note)
+		return im.screened(next, c, header), err
+	})
 }
 
-// JSONLines is CSV for one JSON object per line.
-func (im *Importer) JSONLines(ctx context.Context, in io.Reader, d keel.Declaration, c Columns) error {
-	r, err := newJSONReader(in, false)
+// JSONLines is CSV for one JSON object per line. Of the dialect it uses the encoding.
+func (im *Importer) JSONLines(ctx context.Context, in io.Reader, d keel.Declaration, c Columns, f Dialect) error {
+	r, err := newJSONReader(in, false, f.Encoding)
 	if err != nil {
 		return err
 	}
-	return im.keyed(ctx, d, func(d keel.Declaration) (records, error) { return r.records(d, c) })
+	return im.keyed(ctx, d, func(d keel.Declaration) (records, error) {
+		next, err := r.records(d, c)
+		return im.screened(next, c, ""), err
+	})
 }
 
 // keyed declares a state only after the columns are found to fit it.
@@ -116,7 +126,7 @@ func (im *Importer) find(ctx context.Context, d keel.Declaration) (keel.Declarat
 
 // Export loads a file of Exporter.JSONLines. If into is not empty, it replaces the file's keyspace.
 func (im *Importer) Export(ctx context.Context, in io.Reader, into string) error {
-	r, err := newJSONReader(in, true)
+	r, err := newJSONReader(in, true, nil)
 	if err != nil {
 		return err
 	}

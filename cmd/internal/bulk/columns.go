@@ -21,8 +21,8 @@ type Columns struct {
 	// Several columns make a tuple, or an object for the type json.
 	Key, UserKey, Value []string
 	Namespace           string
-	// DecimalComma says that the floats of a CSV file are written as 1234,5.
-	DecimalComma bool
+	// NoNamespace ignores the default namespace column.
+	NoNamespace bool
 }
 
 // wholeLine as the value column takes a line of JSON as it is.
@@ -30,10 +30,10 @@ const wholeLine = "."
 
 func (c Columns) namespace() string { return cmp.Or(c.Namespace, "namespace") }
 
-// namespaceTaken says that the default namespace column was chosen for something else.
+// namespaceTaken says that the default namespace column is ignored or was chosen for something else.
 func (c Columns) namespaceTaken() bool {
 	name := c.namespace()
-	return c.Namespace == "" && (slices.Contains(c.Key, name) || slices.Contains(c.UserKey, name) || slices.Contains(c.Value, name) || c.Value[0] == wholeLine)
+	return c.Namespace == "" && (c.NoNamespace || slices.Contains(c.Key, name) || slices.Contains(c.UserKey, name) || slices.Contains(c.Value, name) || c.Value[0] == wholeLine)
 }
 
 // resolve fills in the defaults and checks the columns against a state.

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"unicode/utf8"
 
+	"golang.org/x/text/encoding"
+
 	keel "github.com/keelstate/keelstate/client"
 	"github.com/keelstate/keelstate/internal/csvio"
 	"github.com/keelstate/keelstate/keygroup"
@@ -25,8 +27,8 @@ type jsonReader struct {
 	fields object
 }
 
-func newJSONReader(in io.Reader, export bool) (*jsonReader, error) {
-	lines, err := csvio.NewLines(in, maxLineBytes)
+func newJSONReader(in io.Reader, export bool, enc encoding.Encoding) (*jsonReader, error) {
+	lines, err := csvio.NewLines(in, maxLineBytes, enc)
 	return &jsonReader{lines: lines, export: export}, err
 }
 
@@ -82,7 +84,9 @@ func (r *jsonReader) records(d keel.Declaration, c Columns) (records, error) {
 			return it, 0, io.EOF
 		}
 		if it, err = r.item(&d, c); err != nil && r.fields.has("keelstate") {
-			err = errors.New("an export names its own states; import it without NAME")
+			bad := r.line.Refuse("an export names its own states; import it without NAME")
+			bad.Source = "" // skipping it would mix the export's states
+			return it, 0, bad
 		}
 		return it, r.line.Line, r.refuse(err)
 	}, err

@@ -1,0 +1,55 @@
+package bulk
+
+import (
+	"errors"
+	"fmt"
+	"io"
+
+	keel "github.com/keelstate/keelstate/client"
+	"github.com/keelstate/keelstate/internal/csvio"
+)
+
+// shownBadRows is how many skipped rows get a note with their cause.
+const shownBadRows = 10
+
+// skippable says that err concerns one row, and that the next row is known.
+func skippable(err error) (*csvio.LineError, bool) {
+	bad, ok := errors.AsType[*csvio.LineError](err)
+	return bad, ok && bad.Source != ""
+}
+
+// screened sets the bad rows of a user's own file aside, below its header, and notes a
+// namespace that the user did not ask for.
+func (im *Importer) screened(next records, c Columns, header string) records {
+	noted := c.Namespace != ""
+	return func() (keel.RawItem, int64, error) {
+		for {
+			it, line, err := next()
+			if bad, ok := skippable(err); ok && im.BadRows != nil {
+				if err := im.reject(bad, header); err != nil {
+					return it, line, err
+				}
+				continue
+			}
+			if _, set := it.Namespace.Bytes(); set && err == nil && !noted {
+				noted = true
+				im.Note(`the column or field "namespace" is used as the namespace; confirm that with --namespace-column namespace, or ignore it with --no-namespace`)
+			}
+			return it, line, err
+		}
+	}
+}
+
+func (im *Importer) reject(bad *csvio.LineError, header string) error {
+	text, n := bad.Source+"\n", im.Rejected.Add(1)
+	if n == 1 && header != "" {
+		text = header + "\n" + text
+	}
+	if _, err := io.WriteString(im.BadRows, text); err != nil {
+		return fmt.Errorf("keeping the bad row of line %d: %w", bad.Line, err)
+	}
+	if n <= shownBadRows {
+		im.Note("not imported: " + bad.Error())
+	}
+	return nil
+}
