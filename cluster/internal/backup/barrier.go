@@ -62,9 +62,13 @@ func (n *Manager) knowCheckpoint(ctx context.Context, number uint64) (*meta.View
 	if err != nil || v.PassedBarrier() >= number {
 		return v, err
 	}
+	s, err := n.system()
+	if err != nil {
+		return nil, err
+	}
 	asking, cancel := context.WithTimeout(ctx, n.opts.MetadataWait)
 	defer cancel()
-	newest, err := n.system().Sync(asking)
+	newest, err := s.Sync(asking)
 	if err == nil {
 		if newest.PassedBarrier() < number {
 			return nil, nil

@@ -128,7 +128,11 @@ func (n *Manager) checkpointSpec(v *meta.View, automatic bool) meta.CheckpointSp
 func (l *checkpointLead) step() {
 	n := l.node
 	for range maxSteps {
-		s := n.system()
+		s, err := n.system()
+		if err != nil {
+			l.coordinator = nil
+			return
+		}
 		o, err := s.Leading()
 		if err != nil {
 			l.coordinator = nil
@@ -223,9 +227,13 @@ func (n *Manager) storeMetadata(ctx context.Context, v *meta.View, number uint64
 	if n.opts.Objects == nil {
 		return sum, 0, ErrNoObjectStore()
 	}
+	s, err := n.system()
+	if err != nil {
+		return sum, 0, err
+	}
 	m, err := checkpoint.Metadata(v, number)
 	if err == nil {
-		m.Broadcast, m.Operator, err = n.system().NonKeyed.Sections(v, number)
+		m.Broadcast, m.Operator, err = s.NonKeyed.Sections(v, number)
 	}
 	if err != nil {
 		return sum, 0, err

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
 	"github.com/keelstate/keelstate/cluster/internal/system"
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/internal/base"
@@ -73,6 +74,8 @@ type Manager struct {
 	preparing chan struct{}
 	fetches   fetchTable
 	claim     claim
+	// storeStalled is when a fetch last gave up waiting for the object store.
+	storeStalled raftgroup.Moment
 	// restoring is the checkpoint that the cluster is being founded with, once it
 	// was read.
 	restoring atomic.Pointer[snapshot.Checkpoint]
@@ -86,14 +89,11 @@ func New(ctx context.Context, host Node, logger *slog.Logger, o Options) *Manage
 	return n
 }
 
-// system is for callers that have seen metadata, so the group exists.
-func (n *Manager) system() *system.System {
-	s, _ := n.host.System()
-	return s
-}
+// system fails once the node has been removed, also for a caller that has just read the metadata.
+func (n *Manager) system() (*system.System, error) { return n.host.System() }
 
 func (n *Manager) metaView() (*meta.View, error) {
-	s, err := n.host.System()
+	s, err := n.system()
 	if err != nil {
 		return nil, err
 	}

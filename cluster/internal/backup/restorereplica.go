@@ -182,7 +182,10 @@ func (r *Shard) Seed(rec *meta.Shard, self meta.Replica) error {
 // noteRestore tells the operator, through the founding, what a replica waits for;
 // without a text that it does not wait any more.
 func (n *Manager) noteRestore(who, text string) {
-	s := n.system()
+	s, err := n.system()
+	if err != nil {
+		return
+	}
 	v, err := s.View()
 	if err != nil || n.ctx.Err() != nil {
 		return
