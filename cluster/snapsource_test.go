@@ -10,6 +10,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/keelstate/keelstate/cluster"
 	"github.com/keelstate/keelstate/internal/testcluster"
@@ -25,9 +26,12 @@ func TestRebuiltReplicaReadsFromTheStoreOrTheLeader(t *testing.T) {
 	for name, c := range map[string]struct {
 		fromStore, storeFails, leaderFails bool
 		reads                              bool // of the object store
+		stall                              fault.Fault
 	}{
 		"store":                              {fromStore: true, reads: true},
 		"store, which fails":                 {fromStore: true, storeFails: true, reads: true},
+		"store, which does not answer":       {fromStore: true, reads: true, stall: fault.Fault{Delay: time.Hour}},
+		"store, whose bodies stall":          {fromStore: true, reads: true, stall: fault.Fault{Body: fault.Body{Kind: fault.BodyStall, At: 10}}},
 		"leader":                             {},
 		"leader, one of whose files is gone": {leaderFails: true, reads: true},
 	} {
@@ -49,7 +53,7 @@ func TestRebuiltReplicaReadsFromTheStoreOrTheLeader(t *testing.T) {
 				if c.storeFails {
 					return fault.Fault{Err: fault.Trouble("not today")}
 				}
-				return fault.Fault{}
+				return c.stall
 			})
 			k.Stop(victim)
 			remove(t, filepath.Join(k.Dir(victim), "groups"))

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"time"
 
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/internal/base"
@@ -67,7 +68,7 @@ func (r *Shard) FetchFiles(ctx context.Context, m *snapshot.Manifest, peer snaps
 	leader := countedSource{peer, r.metrics.FetchedFrom(fromPeer)}
 	key, report := fetchKey{group: r.ID}, o.Progress
 	defer r.node.fetches.remove(func(k fetchKey) bool { return k == key })
-	fetch := func(src snapshot.Source) error {
+	fetch := func(ctx context.Context, src snapshot.Source) error {
 		progress := r.node.fetches.begin(key, m.Bytes(), r.metrics)
 		o.Progress = func(n int64, fetched bool) {
 			progress.note(n, fetched)
@@ -77,24 +78,31 @@ func (r *Shard) FetchFiles(ctx context.Context, m *snapshot.Manifest, peer snaps
 	}
 	stored := r.storedFiles(m, leader)
 	if stored == nil {
-		return fetch(leader)
+		return fetch(ctx, leader)
 	}
-	if r.node.opts.RebuildFromStore || r.movesIn() {
-		err := fetch(stored)
+	if age, stalled := r.node.storeStalled.Age(time.Now()); (!stalled || age > storeRest) && (r.node.opts.RebuildFromStore || r.movesIn()) {
+		watched, stop := context.WithCancelCause(ctx)
+		defer stop(nil)
+		stored.store = watchedSource{stored.store, func() { stop(errStoreStalled) }}
+		err := fetch(watched, stored)
 		if err == nil || ctx.Err() != nil {
 			return err
 		}
+		if watched.Err() != nil {
+			err = context.Cause(watched)
+			r.node.storeStalled.Set(time.Now())
+		}
 		r.Logger.Warn("fetching a snapshot from the object store; going on from the leader", "error", err)
-		return fetch(leader)
+		return fetch(ctx, leader)
 	}
-	err := fetch(leader)
+	err := fetch(ctx, leader)
 	// The leader's file is gone or has rotted: the store may have it whole. While the
 	// leader cannot be reached its snapshot is of no use.
 	if !errors.Is(err, base.ErrCorrupt) && !errors.Is(err, base.ErrNotFound) || ctx.Err() != nil {
 		return err
 	}
 	r.Logger.Warn("fetching a snapshot from the leader; going on from the object store", "error", err)
-	return fetch(stored)
+	return fetch(ctx, stored)
 }
 
 // movesIn reports whether the replica is the target of a move.
