@@ -24,8 +24,11 @@ type addressBook struct {
 	path string
 	// alone says that the file was read and lists nobody: all peers were removed.
 	alone bool
-	mu    sync.Mutex
-	m     map[base.NodeID]string
+	// atStart is what the file held. It can be newer than the metadata of a restarted node.
+	atStart map[base.NodeID]string
+	heard   heardAddresses
+	mu      sync.Mutex
+	m       map[base.NodeID]string
 }
 
 type peersFile struct {
@@ -46,7 +49,7 @@ func (b *addressBook) open(dir string) error {
 	var f peersFile
 	// A file that cannot be read costs only hints: gossip brings them again.
 	if json.Unmarshal(raw, &f) == nil && f.Version == 1 && f.Peers != nil {
-		b.m, b.alone = f.Peers, len(f.Peers) == 0
+		b.m, b.atStart, b.alone = f.Peers, f.Peers, len(f.Peers) == 0
 	}
 	return nil
 }
@@ -85,7 +88,7 @@ func (b *addressBook) learn(peers map[base.NodeID]string, forget ...base.NodeID)
 }
 
 // resolve gives the transport the address of a node: what gossip says now, else
-// the metadata, else the last one known.
+// the node itself, else the metadata, else the last one known.
 func (n *Node) resolve(id base.NodeID) (string, bool) {
 	if rec := n.recordOf(id); n.Removed() || rec != nil && rec.State == meta.NodeRemoved {
 		return "", false
@@ -96,6 +99,9 @@ func (n *Node) resolve(id base.NodeID) (string, bool) {
 				return m.RaftAddr, true
 			}
 		}
+	}
+	if addr, _ := n.heardAddr(id); addr != "" {
+		return addr, true
 	}
 	if v, err := n.metaView(); err == nil {
 		if rec := v.Node(id); rec != nil && rec.RaftAddr != "" {
@@ -132,10 +138,16 @@ func (n *Node) checkPeer(id transport.Identity) error {
 // over.
 func (n *Node) otherAddrs(id base.NodeID) []string {
 	var out []string
+	if _, relayed := n.heardAddr(id); relayed != "" {
+		out = append(out, relayed)
+	}
 	if v, err := n.metaView(); err == nil && v.Node(id) != nil {
 		out = append(out, v.Node(id).RaftAddr)
 	}
 	if addr, ok := n.addresses.get(id); ok {
+		out = append(out, addr)
+	}
+	if addr, ok := n.addresses.atStart[id]; ok {
 		out = append(out, addr)
 	}
 	return out

@@ -107,6 +107,38 @@ func TestB67NodesReturnAtNewAddresses(t *testing.T) {
 	m.wantSum(3)
 }
 
+func TestNodesReturnAtNewAddressesWithoutGossip(t *testing.T) {
+	t.Parallel()
+	ports := map[int]int{}
+	o := movable(ports, 3)
+	o.Gossip = false
+	m := &members{newKit(t, o), 0}
+	for _, moving := range [][]int{{0}, {1, 2}} {
+		for _, i := range moving {
+			m.Stop(i)
+		}
+		for _, i := range moving {
+			ports[i]++
+			m.Start(i)
+		}
+		for _, m.via = range m.Running() {
+			m.awaitStatus("")
+			m.Eventually("the records have the new addresses", func() error {
+				top, err := m.Node(m.via).Topology(m.ctx(), 0)
+				m.noError(err)
+				for i, n := range top.Nodes {
+					if n.RaftAddr != m.Node(i).RaftAddr() {
+						return fmt.Errorf("%+v", top.Nodes)
+					}
+				}
+				return nil
+			})
+		}
+		m.mustWrite(m.add("k", 1))
+	}
+	m.wantSum(2)
+}
+
 func TestSystemVotersFollowZonesAndDrains(t *testing.T) {
 	t.Parallel()
 	m := &members{newKit(t, testcluster.Options{Nodes: 5, Zones: []string{"a", "a", "a", "b", "b"}}), 1}

@@ -24,6 +24,8 @@ type introduction struct {
 	Versions VersionRange     `json:"versions"`
 	Addr     string           `json:"addr,omitempty"`
 	History  ancestry.History `json:"history"`
+	// Moved are the addresses that other nodes have given the sender, where their records differ.
+	Moved map[base.NodeID]string `json:"moved,omitempty"`
 	// Binding is that of the sender's Identity.
 	Binding uint64 `json:"binding,omitempty"`
 	// Seen is what the sender remembers of all other nodes, the receiver included.
@@ -108,7 +110,7 @@ func newWitness(n *Node, r ancestry.Record) *witness {
 func (w *witness) introduction() introduction {
 	saved := w.book.Saved()
 	return introduction{Versions: w.node.versions(), Addr: w.node.RaftAddr(), History: saved.Own, Seen: w.book.Peers(), Before: saved.Before,
-		Binding: w.node.Identity().Binding}
+		Binding: w.node.Identity().Binding, Moved: w.node.movedPeers()}
 }
 
 // parseIntroduction reads a message; nil is that of a build without introductions.
@@ -230,6 +232,7 @@ func (w *witness) note(ctx context.Context, from base.NodeID, in introduction) e
 		n.fatal(refusal)
 		return refusal
 	}
+	n.hearAddresses(from, in)
 	news := w.book.Observe(from, in.History)
 	for node, h := range in.Seen {
 		news = node != n.opts.NodeID && w.book.Observe(node, h) || news
