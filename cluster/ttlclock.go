@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"time"
 
 	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
 	"github.com/keelstate/keelstate/engine/state"
@@ -36,13 +37,14 @@ func (r *replica) ttlClock() (*raftgroup.LeaderClock, error) {
 // for states in event time, so nothing new is logged for states without a TTL.
 func (r *replica) stampWrite(req *raftfsm.Request) error {
 	h := r.machine.Header()
-	var lead uint64
+	var clock *raftgroup.LeaderClock
+	var wall time.Time
 	if usesTTL(h, req) {
-		clock, err := r.ttlClock()
-		if err != nil {
+		var err error
+		if clock, err = r.ttlClock(); err != nil {
 			return err
 		}
-		lead = clock.LeadMs(r.node.opts.WallClock())
+		wall = r.node.opts.WallClock()
 	}
 	for i := range req.Mutations {
 		m := &req.Mutations[i]
@@ -52,7 +54,7 @@ func (r *replica) stampWrite(req *raftfsm.Request) error {
 			continue
 		}
 		if !d.TTL.EventTime {
-			m.Timestamp = lead
+			m.Timestamp = clock.TimestampMs(wall, d.TTL.Ms)
 		}
 		r.cleanup.accessed(d)
 	}

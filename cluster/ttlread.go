@@ -57,7 +57,7 @@ func (r *replica) proposeExpiry(ctx context.Context, action raftfsm.ExpiryAction
 		}
 		e := raftfsm.Expiry{Action: action, State: d.ID, Keys: part}
 		if action == raftfsm.ExpiryRefresh && !d.TTL.EventTime {
-			e.Timestamp = clock.LeadMs(r.node.opts.WallClock())
+			e.Timestamp = clock.TimestampMs(r.node.opts.WallClock(), d.TTL.Ms)
 		}
 		if err := r.repeatable(ctx, raftfsm.AppendExpiry(nil, clock.NowMs(), e)); err != nil {
 			return err

@@ -11,7 +11,8 @@ import (
 // the last stamp in the log, advances by the leader's monotonic time, and is
 // steered towards the median of a quorum's wall clocks when these agree:
 // behind the target it jumps once, at the start of office, and otherwise runs
-// at double speed; ahead of it, it runs at half speed. It never stands and
+// at double speed; ahead of it, it runs at half speed, unless it is more than
+// FarOff ahead, which would double every TTL for too long. It never stands and
 // never goes back. Without agreement it just runs on: TTL may be late, never
 // early.
 type LeaderClock struct {
@@ -84,11 +85,22 @@ func (c *LeaderClock) advanceLocked() {
 	switch {
 	case c.mu.slew > 0: // double speed
 		gain = min(passed, c.mu.slew)
-	case c.mu.slew < 0: // half speed
+	case c.mu.slew < 0 && c.mu.slew >= -FarOff: // half speed
 		gain = -min(passed/2, -c.mu.slew)
 	}
 	c.mu.slew -= gain
 	c.mu.stamp += passed + gain
+}
+
+// FarOff is the distance from the quorum's clocks beyond which those were, or are, simply wrong.
+const FarOff = time.Minute
+
+// Ahead is how far the clock is ahead of the quorum's at their last agreement; negative if behind.
+func (c *LeaderClock) Ahead() time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.advanceLocked()
+	return -c.mu.slew
 }
 
 // clockAgreement is how close a quorum's clocks must be to one another before
@@ -142,4 +154,15 @@ func (c *LeaderClock) LeadMs(wall time.Time) uint64 {
 		return 0
 	}
 	return uint64(latest)
+}
+
+// TimestampMs is LeadMs for a value with a time to live. A quorum that is suddenly FarOff
+// ahead may be wrong, and its time would then keep the value long after the correction.
+// So the value leads only by its TTL, which is what it loses to a clock at double speed.
+func (c *LeaderClock) TimestampMs(wall time.Time, ttlMs uint64) uint64 {
+	lead := c.LeadMs(wall)
+	if c.Ahead() < -FarOff {
+		return min(lead, c.NowMs()+ttlMs)
+	}
+	return lead
 }

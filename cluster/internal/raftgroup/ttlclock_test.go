@@ -26,3 +26,33 @@ func TestTimestampsLeadAClockThatIsBehind(t *testing.T) {
 		}
 	}
 }
+
+const yearMs = 365 * 24 * 3600 * 1000
+
+func TestValuesDoNotOutliveAQuorumThatWasFarAhead(t *testing.T) {
+	m := &manualClock{}
+	c := newLeaderClock(m.now, 1000)
+	c.Steer(1000)
+	c.Steer(31_000)
+	if got := c.TimestampMs(time.UnixMilli(31_000), 5000); got != 31_000 {
+		t.Errorf("a little behind: %d", got)
+	}
+	c.Steer(yearMs)
+	timestamp := c.TimestampMs(time.UnixMilli(yearMs), 5000)
+	if m.t += 5*time.Second - time.Millisecond; c.NowMs() >= timestamp+5000 {
+		t.Errorf("the value with timestamp %d has expired early, at %d", timestamp, c.NowMs())
+	}
+	c.Steer(6000)
+	if m.t += time.Second; c.NowMs() < timestamp+5000 {
+		t.Errorf("the value with timestamp %d is alive at %d", timestamp, c.NowMs())
+	}
+}
+
+func TestClockFarAheadKeepsNormalSpeed(t *testing.T) {
+	m := &manualClock{}
+	c := newLeaderClock(m.now, yearMs+1000)
+	c.Steer(1000)
+	if m.t += 4 * time.Second; c.NowMs() != yearMs+5000 || c.Ahead() != yearMs*time.Millisecond {
+		t.Errorf("at %d, %v ahead", c.NowMs(), c.Ahead())
+	}
+}
