@@ -2,6 +2,7 @@ package keel
 
 import (
 	"context"
+	"errors"
 
 	"github.com/keelstate/keelstate/api/keelstatepb"
 	"github.com/keelstate/keelstate/keygroup"
@@ -128,6 +129,7 @@ func (r Result) Token() Token {
 // Pending is a batch that is on its way.
 type Pending struct {
 	client *Client
+	era    *era
 	parts  []*part
 	err    error // the batch was never started
 }
@@ -135,13 +137,15 @@ type Pending struct {
 // Start sends the batch and returns at once; it waits only for room and for
 // the first connection. Batches that are started one after the other by one
 // goroutine take effect in that order at each shard. Call Wait.
-func (b *Batch) Start(ctx context.Context) *Pending {
-	parts, err := b.client.begin(ctx, b)
-	return &Pending{client: b.client, parts: parts, err: err}
+func (b *Batch) Start(ctx context.Context) *Pending { return b.start(ctx, b.client.era.Load()) }
+
+func (b *Batch) start(ctx context.Context, during *era) *Pending {
+	parts, err := b.client.begin(ctx, b, during)
+	return &Pending{client: b.client, era: during, parts: parts, err: err}
 }
 
-// Wait waits for the result. If parts failed the error is the first of them;
-// Result tells them apart. When ctx ends first the outcome is unknown, and the
+// Wait waits for the result. If parts failed the error is the first of them,
+// or ErrIncarnation if one has that; Result tells them apart. When ctx ends first the outcome is unknown, and the
 // client goes on to resolve the request in the background, unless no attempt can
 // have applied it: then it is taken back and the outcome is not applied.
 func (p *Pending) Wait(ctx context.Context) (Result, error) {
@@ -150,12 +154,16 @@ func (p *Pending) Wait(ctx context.Context) (Result, error) {
 	}
 	var r Result
 	p.client.collect(ctx, p.parts, &r)
+	var first error
 	for i := range r.Parts {
-		if e := r.Parts[i].Err; e != nil {
-			return r, e
+		e := p.client.explain(ctx, p.era, r.Parts[i].Err)
+		r.Parts[i].Err = e
+		if e != nil && (first == nil || e.Code == codeIncarnation && !errors.Is(first, ErrIncarnation)) {
+			first = e
 		}
 	}
-	return r, nil
+	p.client.report(p.era, first)
+	return r, first
 }
 
 // collect waits for parts, and for those that continue them, and adds them to r.
@@ -188,7 +196,7 @@ func (b *Batch) Commit(ctx context.Context) (Result, error) {
 	}
 	// The session had run out before the call: nothing of it was applied, and
 	// nobody waits behind it, so the next session may have it.
-	return b.Start(ctx).Wait(ctx)
+	return b.start(ctx, p.era).Wait(ctx)
 }
 
 func endedUnapplied(err error) bool {

@@ -27,6 +27,7 @@ type Client struct {
 	wg        sync.WaitGroup // every goroutine of the client
 	ready     chan struct{}  // closed with the first topology
 	topo      atomic.Pointer[topology]
+	era       atomic.Pointer[era]
 	// revision is the newest metadata revision, and barrier the newest
 	// checkpoint barrier, that any answer has named.
 	revision atomic.Uint64
@@ -77,6 +78,7 @@ func Open(ctx context.Context, endpoints []string, opts ...Option) (*Client, err
 	if err := c.opts.openCerts(); err != nil {
 		return nil, err
 	}
+	c.era.Store(&era{})
 	c.mu.denied = make(chan struct{})
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.budget = newBudget(c.opts.retryRatio, c.opts.retryFloor)

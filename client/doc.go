@@ -34,4 +34,8 @@
 //	     wait, never the network's goroutines.
 //	KC6  A client belongs to the first cluster that it learns of, and names it in
 //	     every call: one that takes its place at the same addresses refuses it.
+//	KC7  Once the client has read or written, no write applies in a later
+//	     incarnation of the cluster, unless it began after ErrIncarnation was
+//	     returned for a write, after RollBack returned, or after Participate
+//	     returned that incarnation's restored position.
 package keel

@@ -146,6 +146,9 @@ func TestIncarnationIsPinned(t *testing.T) {
 	if len(f.writes) != 2 || f.writes[0].Incarnation != 3 || f.writes[1].Incarnation != 3 {
 		t.Fatalf("the attempts are %v", f.writes)
 	}
+	if _, err := v.Set(testContext(t), "a", "y"); !errors.Is(err, ErrIncarnation) || len(f.writes) != 2 {
+		t.Fatalf("the first write after the change: %v, with the attempts %v", err, f.writes)
+	}
 	if _, err := v.Set(testContext(t), "a", "y"); err != nil || f.writes[2].Incarnation != 4 {
 		t.Fatalf("%v; the next write is %v", err, f.writes[2])
 	}

@@ -174,7 +174,7 @@ func (j *Joiner[L, R]) send(ctx context.Context, keys []*joinKey) error {
 		b.Add(m)
 	}
 	result, err := b.Commit(ctx)
-	if len(result.Parts) == 0 {
+	if len(result.Parts) == 0 || errors.Is(err, ErrIncarnation) {
 		return err
 	}
 	for _, part := range result.Parts {

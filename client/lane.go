@@ -42,7 +42,7 @@ type write struct {
 	// The newest attempt, and the pipe that it is on.
 	exchange *writeX
 	pipe     *writePipe
-	// incarnation is the cluster's at the first attempt: the number means nothing
+	// incarnation is the session's: the number means nothing
 	// to a later one, which must not apply the write a second time.
 	incarnation uint64
 }
@@ -198,7 +198,7 @@ func (l *lane) sendAllLocked() {
 func (l *lane) sendLocked(pipe *writePipe, w *write, previous uint64, r *route) bool {
 	c := l.session.client
 	if !w.sent {
-		w.incarnation = r.topo.incarnation
+		w.incarnation = l.session.incarnation
 	}
 	req := &keelstatepb.WriteRequest{
 		Shard: l.shard, Epoch: r.epoch, Incarnation: w.incarnation, Session: l.session.id,

@@ -77,12 +77,16 @@ func (c *Client) readNonKeyed(ctx context.Context, name string, f func(context.C
 		return Revision{}, err
 	}
 	var at *keelstatepb.NonKeyedPosition
+	during := c.era.Load()
 	err := c.callNonKeyed(ctx, func(ctx context.Context, api keelstatepb.NonKeyedClient) (err error) {
 		at, err = f(ctx, api)
 		return err
 	})
 	if err != nil {
 		return Revision{}, harmless(err)
+	}
+	if at != nil && at.Incarnation != nil {
+		during.saw(at.GetIncarnation())
 	}
 	return c.sawPosition(at), nil
 }
@@ -102,7 +106,21 @@ func (c *Client) writeNonKeyed(ctx context.Context, r *keelstatepb.NonKeyedWrite
 	}
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()
-	s, err := c.currentSession(ctx)
+	during := c.era.Load()
+	at, err := c.sendNonKeyed(ctx, r, during)
+	if err == nil {
+		return at, nil
+	}
+	e := *c.explain(ctx, during, asError(err))
+	if e.Code == codeIncarnation { // callers may test for either
+		e.cause = fmt.Errorf("%w: %w", e.cause, ErrSessionEnded)
+	}
+	c.report(during, &e)
+	return Revision{}, &e
+}
+
+func (c *Client) sendNonKeyed(ctx context.Context, r *keelstatepb.NonKeyedWriteRequest, during *era) (Revision, error) {
+	s, err := c.sessionFor(ctx, during)
 	if err != nil {
 		return Revision{}, err
 	}

@@ -82,6 +82,10 @@ func (c *Client) Participate(ctx context.Context, name string) (*Participant, er
 	c.sawBarrier(got.GetBarrier())
 	p := &Participant{client: c, id: name, session: s.id}
 	p.last, p.restored = positions(got.GetParticipant())
+	if p.restored != nil && p.restored.Incarnation == s.incarnation { // that tells the caller where to rewind to
+		c.enter(c.era.Load(), s.incarnation)
+	}
+	c.era.Load().saw(s.incarnation)
 	return p, nil
 }
 
@@ -236,7 +240,8 @@ func WithoutPositions() RollBackOption {
 
 // RollBack takes the whole cluster back to a completed checkpoint and returns when
 // it serves again. All sessions end, that of this client too: a later write opens
-// another. If the context ends before, the rollback goes on; it may be called again.
+// another. Other clients get ErrIncarnation for their next write; this one does not.
+// If the context ends before, the rollback goes on; it may be called again.
 // A checkpoint from which a registered participant could not go on is refused with
 // ErrPrecondition, by the names of both and of the newest that has its position.
 func (c *Client) RollBack(ctx context.Context, number uint64, options ...RollBackOption) error {
@@ -275,6 +280,7 @@ func (c *Client) RollBack(ctx context.Context, number uint64, options ...RollBac
 	if last.GetPhase() == "failed" {
 		return newError(ErrCheckpoint, OutcomeNotApplied, fmt.Sprintf("the rollback to checkpoint %d: %s", number, last.GetError()))
 	}
+	c.enter(c.era.Load(), last.GetIncarnation())
 	return nil
 }
 

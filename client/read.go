@@ -51,6 +51,7 @@ func (c *Client) query(ctx context.Context, groups keygroup.Range, queries []*ke
 	var others foreign
 	var why *Error
 	var pace pacer
+	during := c.era.Load()
 	for n := 0; ; n++ {
 		res, r, e := c.queryOnce(ctx, groups, queries, size, n)
 		if e == errRemapped {
@@ -59,12 +60,13 @@ func (c *Client) query(ctx context.Context, groups keygroup.Range, queries []*ke
 		shard, node := r.shard, r.node
 		c.noteRead(ctx, shard, node, e)
 		if e == nil {
+			during.saw(r.topo.incarnation)
 			return res, nil
 		}
 		e.Shard, e.Outcome = shard, OutcomeNotApplied
 		// A stream ends for all its reads, whoever's request it was that broke it:
 		// try again before this one is held to be the one.
-		again := readAgain(e) || e.stream && n < maxBroken
+		again := readAgain(e) || e.Code == codeIncarnation || e.stream && n < maxBroken
 		if turnedAway(e) {
 			again = !others.everywhere(c, shard, node, e)
 		}

@@ -52,7 +52,7 @@ func (p *part) divided(t *keygroup.Table) bool {
 func (p *part) recut(t *keygroup.Table) []*part {
 	var parts []*part
 	add := func(shard base.GroupID, lo, hi keygroup.Group, content *keelstatepb.WriteRequest) {
-		q := &part{shard: uint64(shard), lo: lo, hi: hi, content: content, source: p.source}
+		q := &part{shard: uint64(shard), lo: lo, hi: hi, content: content, source: p.source, era: p.era}
 		q.write = &write{part: q, content: content, size: p.write.size, done: make(chan struct{})}
 		parts = append(parts, q)
 	}

@@ -49,9 +49,11 @@ func (c *Client) scanGroups(ctx context.Context, req *keelstatepb.ScanRequest, r
 		var others foreign
 		var why *Error
 		var pace pacer
+		during := c.era.Load()
 		for n := 0; ; n++ {
 			node, more, e := c.scanOnce(ctx, req, rest, n, begun, func(p *keelstatepb.ScanPage) bool {
 				n, begun, why = 0, true, nil
+				during.saw(req.Incarnation)
 				req.Cursor = p.GetCursor()
 				last = len(req.Cursor) == 0
 				for i, it := range p.GetItems() {
@@ -83,7 +85,7 @@ func (c *Client) scanGroups(ctx context.Context, req *keelstatepb.ScanRequest, r
 			}
 			c.noteRead(ctx, req.Shard, node, e)
 			e.Shard, e.Outcome = req.Shard, OutcomeNotApplied
-			again := readAgain(e) || turnedAway(e) && !others.everywhere(c, req.Shard, node, e)
+			again := readAgain(e) || !begun && e.Code == codeIncarnation || turnedAway(e) && !others.everywhere(c, req.Shard, node, e)
 			if why = rootCause(why, e); ctx.Err() != nil && again {
 				e = expired(ctx.Err(), why)
 			}

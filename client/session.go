@@ -22,6 +22,8 @@ type session struct {
 	ctx    context.Context // ends with the session
 	cancel context.CancelFunc
 	number atomic.Uint64 // newest request number given
+	// incarnation is the only one in which the session's writes can apply.
+	incarnation uint64
 	// nonKeyedTurn holds one token for who owns nonKeyedSequence.
 	nonKeyedTurn     chan struct{}
 	nonKeyedSequence uint64
@@ -76,6 +78,10 @@ func (c *Client) openSession(ctx context.Context, opening chan struct{}) (*sessi
 			&keelstatepb.OpenSessionRequest{LeaseMs: uint32(c.opts.lease.Milliseconds())})
 		return err
 	})
+	var incarnation uint64
+	if err == nil {
+		incarnation, err = c.incarnationAt(ctx, got.GetRevision())
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.opening = nil
@@ -86,7 +92,7 @@ func (c *Client) openSession(ctx context.Context, opening chan struct{}) (*sessi
 	if c.mu.closed {
 		return nil, newError(ErrClosed, OutcomeNotApplied, "")
 	}
-	s := &session{client: c, id: got.GetId(), lease: time.Duration(got.GetLeaseMs()) * time.Millisecond}
+	s := &session{client: c, id: got.GetId(), incarnation: incarnation, lease: time.Duration(got.GetLeaseMs()) * time.Millisecond}
 	s.ctx, s.cancel = context.WithCancel(c.ctx)
 	s.nonKeyedTurn = make(chan struct{}, 1)
 	s.mu.lanes = make(map[uint64]*lane)
@@ -98,6 +104,17 @@ func (c *Client) openSession(ctx context.Context, opening chan struct{}) (*sessi
 	go s.keepAlive()
 	go s.watchdog()
 	return s, nil
+}
+
+// incarnationAt returns the cluster's incarnation at a revision, or a later one. If it is
+// a later one, a session opened at that revision has ended and applies nothing.
+func (c *Client) incarnationAt(ctx context.Context, revision uint64) (incarnation uint64, err error) {
+	err = c.Call(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+		t, err := keelstatepb.NewClusterClient(conn).GetTopology(ctx, &keelstatepb.GetTopologyRequest{MinRevision: revision})
+		incarnation = t.GetIncarnation()
+		return err
+	})
+	return incarnation, err
 }
 
 // keepAlive renews the lease three times per lease until the session ends.

@@ -102,7 +102,7 @@ func (c *Client) learn(raw *keelstatepb.Topology) error {
 			}
 		}
 	}
-	if old == nil || t.revision >= old.revision {
+	if old == nil || t.revision >= old.revision || t.incarnation > old.incarnation {
 		c.topo.Store(t)
 		if s != nil {
 			s.mapChanged()

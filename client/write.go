@@ -36,6 +36,7 @@ type part struct {
 	content *keelstatepb.WriteRequest
 	source  []Mutation // the batch's, by ordinal
 	bytes   int
+	era     *era
 	write   *write
 	lane    *lane
 	sending context.Context // bounds the attempts of a write without a session
@@ -43,7 +44,7 @@ type part struct {
 
 // begin routes a batch, numbers its parts and sends them; it waits only for
 // room (KC5), for the first topology and for the first session.
-func (c *Client) begin(ctx context.Context, b *Batch) ([]*part, error) {
+func (c *Client) begin(ctx context.Context, b *Batch, during *era) ([]*part, error) {
 	b.takeEventTime(ctx)
 	if b.err != nil {
 		return nil, b.err
@@ -57,6 +58,7 @@ func (c *Client) begin(ctx context.Context, b *Batch) ([]*part, error) {
 		return nil, err
 	}
 	for _, p := range parts {
+		p.era = during
 		switch e := c.reserve(ctx, p); {
 		case e != nil:
 			p.write.err = e
@@ -73,7 +75,7 @@ func (c *Client) begin(ctx context.Context, b *Batch) ([]*part, error) {
 // dispatch hands one part to its lane, under the current session.
 func (c *Client) dispatch(ctx context.Context, p *part) {
 	for {
-		s, err := c.currentSession(ctx)
+		s, err := c.sessionFor(ctx, p.era)
 		if err != nil {
 			c.finish(p.write, asError(err))
 			return
@@ -224,6 +226,9 @@ func (c *Client) bare(ctx context.Context, p *part) (*keelstatepb.WriteResult, *
 		if turnedAway(e) && !others.everywhere(c, p.shard, node, e) {
 			e.Retryable = true
 		}
+		if _, known := p.era.incarnation(); !known && e.Code == codeIncarnation {
+			e.Retryable = true // only the client's topology was old
+		}
 		if e.Outcome != OutcomeNotApplied || !e.Retryable {
 			c.noteIncarnation(e)
 			return nil, e
@@ -247,8 +252,12 @@ func (c *Client) bareOnce(ctx context.Context, p *part) (*keelstatepb.WriteResul
 	if err != nil {
 		return nil, r.node, asError(err)
 	}
+	incarnation, known := p.era.incarnation()
+	if !known {
+		incarnation = r.topo.incarnation
+	}
 	req := &keelstatepb.WriteRequest{
-		Shard: p.shard, Epoch: r.epoch, Incarnation: r.topo.incarnation, BarrierSeen: c.barrier.Load(),
+		Shard: p.shard, Epoch: r.epoch, Incarnation: incarnation, BarrierSeen: c.barrier.Load(),
 		MetadataRevision: c.revision.Load(), Atomic: p.content.Atomic,
 		Preconditions: p.content.Preconditions, Mutations: p.content.Mutations,
 	}
@@ -283,6 +292,7 @@ func (c *Client) bareOnce(ctx context.Context, p *part) (*keelstatepb.WriteResul
 		case o.res.GetError() != nil:
 			return nil, r.node, fromDetail(o.res.GetError())
 		}
+		p.era.saw(incarnation)
 		return o.res, r.node, nil
 	}
 }
@@ -307,7 +317,7 @@ func (c *Client) reroute(shard uint64, node string, e *Error) bool {
 		return false
 	case base.ErrNotLeader.Reason:
 		return c.misrouted(shard, node, e)
-	case base.ErrStaleEpoch.Reason, base.ErrWrongRange.Reason, base.ErrNoSuchShard.Reason:
+	case base.ErrStaleEpoch.Reason, base.ErrWrongRange.Reason, base.ErrNoSuchShard.Reason, codeIncarnation:
 		c.refresh()
 	}
 	c.misrouted(shard, node, e)

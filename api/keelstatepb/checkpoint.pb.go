@@ -2005,17 +2005,21 @@ func (x *RollbackShard) GetHereBytes() uint64 {
 }
 
 type Rollback struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Operation     uint64                 `protobuf:"varint,1,opt,name=operation,proto3" json:"operation,omitempty"`     // 0 of a plan
-	Number        uint64                 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`           // of the checkpoint
-	Phase         string                 `protobuf:"bytes,3,opt,name=phase,proto3" json:"phase,omitempty"`              // prepare, fence, swap, open, done, failed
-	Ended         bool                   `protobuf:"varint,4,opt,name=ended,proto3" json:"ended,omitempty"`             // done or failed
-	Error         string                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`              // why it failed
-	Incarnation   uint64                 `protobuf:"varint,6,opt,name=incarnation,proto3" json:"incarnation,omitempty"` // of the cluster afterwards
-	Shards        []*RollbackShard       `protobuf:"bytes,7,rep,name=shards,proto3" json:"shards,omitempty"`            // none once it has ended
-	Lacked        []*LackedPosition      `protobuf:"bytes,8,rep,name=lacked,proto3" json:"lacked,omitempty"`            // of a plan: without force it would be refused
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Operation   uint64                 `protobuf:"varint,1,opt,name=operation,proto3" json:"operation,omitempty"`     // 0 of a plan
+	Number      uint64                 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`           // of the checkpoint
+	Phase       string                 `protobuf:"bytes,3,opt,name=phase,proto3" json:"phase,omitempty"`              // prepare, fence, swap, open, done, failed
+	Ended       bool                   `protobuf:"varint,4,opt,name=ended,proto3" json:"ended,omitempty"`             // done or failed
+	Error       string                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`              // why it failed
+	Incarnation uint64                 `protobuf:"varint,6,opt,name=incarnation,proto3" json:"incarnation,omitempty"` // of the cluster afterwards
+	Shards      []*RollbackShard       `protobuf:"bytes,7,rep,name=shards,proto3" json:"shards,omitempty"`            // none once it has ended
+	Lacked      []*LackedPosition      `protobuf:"bytes,8,rep,name=lacked,proto3" json:"lacked,omitempty"`            // of a plan: without force it would be refused
+	// Of a plan: all keyspaces, broadcast maps and operator lists that lose the writes
+	// made since the checkpoint.
+	Keyspaces      []string `protobuf:"bytes,9,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"`
+	NonKeyedStates []string `protobuf:"bytes,10,rep,name=non_keyed_states,json=nonKeyedStates,proto3" json:"non_keyed_states,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Rollback) Reset() {
@@ -2100,6 +2104,20 @@ func (x *Rollback) GetShards() []*RollbackShard {
 func (x *Rollback) GetLacked() []*LackedPosition {
 	if x != nil {
 		return x.Lacked
+	}
+	return nil
+}
+
+func (x *Rollback) GetKeyspaces() []string {
+	if x != nil {
+		return x.Keyspaces
+	}
+	return nil
+}
+
+func (x *Rollback) GetNonKeyedStates() []string {
+	if x != nil {
+		return x.NonKeyedStates
 	}
 	return nil
 }
@@ -2348,7 +2366,7 @@ const file_keelstate_v1_checkpoint_proto_rawDesc = "" +
 	"\tdue_bytes\x18\t \x01(\x04R\bdueBytes\x12\x1d\n" +
 	"\n" +
 	"here_bytes\x18\n" +
-	" \x01(\x04R\thereBytes\"\x8f\x02\n" +
+	" \x01(\x04R\thereBytes\"\xd7\x02\n" +
 	"\bRollback\x12\x1c\n" +
 	"\toperation\x18\x01 \x01(\x04R\toperation\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x14\n" +
@@ -2357,7 +2375,10 @@ const file_keelstate_v1_checkpoint_proto_rawDesc = "" +
 	"\x05error\x18\x05 \x01(\tR\x05error\x12 \n" +
 	"\vincarnation\x18\x06 \x01(\x04R\vincarnation\x123\n" +
 	"\x06shards\x18\a \x03(\v2\x1b.keelstate.v1.RollbackShardR\x06shards\x124\n" +
-	"\x06lacked\x18\b \x03(\v2\x1c.keelstate.v1.LackedPositionR\x06lacked\"2\n" +
+	"\x06lacked\x18\b \x03(\v2\x1c.keelstate.v1.LackedPositionR\x06lacked\x12\x1c\n" +
+	"\tkeyspaces\x18\t \x03(\tR\tkeyspaces\x12(\n" +
+	"\x10non_keyed_states\x18\n" +
+	" \x03(\tR\x0enonKeyedStates\"2\n" +
 	"\x12GetRollbackRequest\x12\x1c\n" +
 	"\toperation\x18\x01 \x01(\x04R\toperation\"\x16\n" +
 	"\x14AbortRollbackRequest2\xeb\n" +

@@ -201,7 +201,8 @@ func (x *Revision) GetNumber() uint64 {
 type NonKeyedPosition struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Revision      *Revision              `protobuf:"bytes,1,opt,name=revision,proto3" json:"revision,omitempty"`
-	Barrier       uint64                 `protobuf:"varint,2,opt,name=barrier,proto3" json:"barrier,omitempty"` // pass it on as barrier_seen of later keyed writes
+	Barrier       uint64                 `protobuf:"varint,2,opt,name=barrier,proto3" json:"barrier,omitempty"`               // pass it on as barrier_seen of later keyed writes
+	Incarnation   *uint64                `protobuf:"varint,3,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"` // of the cluster; in answers to reads
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -246,6 +247,13 @@ func (x *NonKeyedPosition) GetRevision() *Revision {
 func (x *NonKeyedPosition) GetBarrier() uint64 {
 	if x != nil {
 		return x.Barrier
+	}
+	return 0
+}
+
+func (x *NonKeyedPosition) GetIncarnation() uint64 {
+	if x != nil && x.Incarnation != nil {
+		return *x.Incarnation
 	}
 	return 0
 }
@@ -399,6 +407,7 @@ type NonKeyedWriteRequest struct {
 	Parallelism   uint32            `protobuf:"varint,6,opt,name=parallelism,proto3" json:"parallelism,omitempty"`
 	Subtask       uint32            `protobuf:"varint,7,opt,name=subtask,proto3" json:"subtask,omitempty"`
 	Elements      [][]byte          `protobuf:"bytes,8,rep,name=elements,proto3" json:"elements,omitempty"`
+	Generation    *uint64           `protobuf:"varint,9,opt,name=generation,proto3,oneof" json:"generation,omitempty"` // from NonKeyedInfo; refused if the list has another
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -487,6 +496,13 @@ func (x *NonKeyedWriteRequest) GetElements() [][]byte {
 		return x.Elements
 	}
 	return nil
+}
+
+func (x *NonKeyedWriteRequest) GetGeneration() uint64 {
+	if x != nil && x.Generation != nil {
+		return *x.Generation
+	}
+	return 0
 }
 
 type GetBroadcastEntryRequest struct {
@@ -752,7 +768,8 @@ type GetOperatorElementsRequest struct {
 	State         *NonKeyedState         `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`
 	Parallelism   uint32                 `protobuf:"varint,2,opt,name=parallelism,proto3" json:"parallelism,omitempty"`
 	Subtask       uint32                 `protobuf:"varint,3,opt,name=subtask,proto3" json:"subtask,omitempty"`
-	All           bool                   `protobuf:"varint,4,opt,name=all,proto3" json:"all,omitempty"` // the elements of all subtasks
+	All           bool                   `protobuf:"varint,4,opt,name=all,proto3" json:"all,omitempty"`                     // the elements of all subtasks
+	Generation    *uint64                `protobuf:"varint,5,opt,name=generation,proto3,oneof" json:"generation,omitempty"` // as in NonKeyedWriteRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -813,6 +830,13 @@ func (x *GetOperatorElementsRequest) GetAll() bool {
 		return x.All
 	}
 	return false
+}
+
+func (x *GetOperatorElementsRequest) GetGeneration() uint64 {
+	if x != nil && x.Generation != nil {
+		return *x.Generation
+	}
+	return 0
 }
 
 type GetOperatorElementsResponse struct {
@@ -920,11 +944,13 @@ func (x *ListNonKeyedRequest) GetName() string {
 }
 
 type NonKeyedInfo struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	State         *NonKeyedState         `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`
-	Entries       uint64                 `protobuf:"varint,2,opt,name=entries,proto3" json:"entries,omitempty"` // or elements
-	Bytes         uint64                 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`     // counted against the cluster's limit
-	Parallelism   uint32                 `protobuf:"varint,4,opt,name=parallelism,proto3" json:"parallelism,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	State       *NonKeyedState         `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`
+	Entries     uint64                 `protobuf:"varint,2,opt,name=entries,proto3" json:"entries,omitempty"` // or elements
+	Bytes       uint64                 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`     // counted against the cluster's limit
+	Parallelism uint32                 `protobuf:"varint,4,opt,name=parallelism,proto3" json:"parallelism,omitempty"`
+	// Of an operator list. From cluster version 4, each redistribution gives a new one.
+	Generation    *uint64 `protobuf:"varint,5,opt,name=generation,proto3,oneof" json:"generation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -983,6 +1009,13 @@ func (x *NonKeyedInfo) GetBytes() uint64 {
 func (x *NonKeyedInfo) GetParallelism() uint32 {
 	if x != nil {
 		return x.Parallelism
+	}
+	return 0
+}
+
+func (x *NonKeyedInfo) GetGeneration() uint64 {
+	if x != nil && x.Generation != nil {
+		return *x.Generation
 	}
 	return 0
 }
@@ -1052,10 +1085,12 @@ const file_keelstate_v1_nonkeyed_proto_rawDesc = "" +
 	"value_type\x18\x04 \x01(\tR\tvalueType\"<\n" +
 	"\bRevision\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x16\n" +
-	"\x06number\x18\x02 \x01(\x04R\x06number\"`\n" +
+	"\x06number\x18\x02 \x01(\x04R\x06number\"\x97\x01\n" +
 	"\x10NonKeyedPosition\x122\n" +
 	"\brevision\x18\x01 \x01(\v2\x16.keelstate.v1.RevisionR\brevision\x12\x18\n" +
-	"\abarrier\x18\x02 \x01(\x04R\abarrier\"v\n" +
+	"\abarrier\x18\x02 \x01(\x04R\abarrier\x12%\n" +
+	"\vincarnation\x18\x03 \x01(\x04H\x00R\vincarnation\x88\x01\x01B\x0e\n" +
+	"\f_incarnation\"v\n" +
 	"\tFreshness\x12\x12\n" +
 	"\x04seen\x18\x01 \x01(\x04R\x04seen\x121\n" +
 	"\bat_least\x18\x02 \x01(\v2\x16.keelstate.v1.RevisionR\aatLeast\x12\"\n" +
@@ -1065,7 +1100,7 @@ const file_keelstate_v1_nonkeyed_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x12\n" +
 	"\x04null\x18\x03 \x01(\bR\x04null\x12\x18\n" +
 	"\aremoved\x18\x04 \x01(\bR\aremoved\x12\x1a\n" +
-	"\brevision\x18\x05 \x01(\x04R\brevision\"\xb9\x02\n" +
+	"\brevision\x18\x05 \x01(\x04R\brevision\"\xed\x02\n" +
 	"\x14NonKeyedWriteRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x121\n" +
@@ -1074,7 +1109,11 @@ const file_keelstate_v1_nonkeyed_proto_rawDesc = "" +
 	"\aentries\x18\x05 \x03(\v2\x1c.keelstate.v1.BroadcastEntryR\aentries\x12 \n" +
 	"\vparallelism\x18\x06 \x01(\rR\vparallelism\x12\x18\n" +
 	"\asubtask\x18\a \x01(\rR\asubtask\x12\x1a\n" +
-	"\belements\x18\b \x03(\fR\belements\"\x96\x01\n" +
+	"\belements\x18\b \x03(\fR\belements\x12#\n" +
+	"\n" +
+	"generation\x18\t \x01(\x04H\x00R\n" +
+	"generation\x88\x01\x01B\r\n" +
+	"\v_generation\"\x96\x01\n" +
 	"\x18GetBroadcastEntryRequest\x121\n" +
 	"\x05state\x18\x01 \x01(\v2\x1b.keelstate.v1.NonKeyedStateR\x05state\x125\n" +
 	"\tfreshness\x18\x02 \x01(\v2\x17.keelstate.v1.FreshnessR\tfreshness\x12\x10\n" +
@@ -1094,23 +1133,31 @@ const file_keelstate_v1_nonkeyed_proto_rawDesc = "" +
 	"\x04more\x18\x04 \x01(\bR\x04more\x12\x1e\n" +
 	"\n" +
 	"leaderless\x18\x05 \x01(\bR\n" +
-	"leaderless\"\x9d\x01\n" +
+	"leaderless\"\xd1\x01\n" +
 	"\x1aGetOperatorElementsRequest\x121\n" +
 	"\x05state\x18\x01 \x01(\v2\x1b.keelstate.v1.NonKeyedStateR\x05state\x12 \n" +
 	"\vparallelism\x18\x02 \x01(\rR\vparallelism\x12\x18\n" +
 	"\asubtask\x18\x03 \x01(\rR\asubtask\x12\x10\n" +
-	"\x03all\x18\x04 \x01(\bR\x03all\"u\n" +
+	"\x03all\x18\x04 \x01(\bR\x03all\x12#\n" +
+	"\n" +
+	"generation\x18\x05 \x01(\x04H\x00R\n" +
+	"generation\x88\x01\x01B\r\n" +
+	"\v_generation\"u\n" +
 	"\x1bGetOperatorElementsResponse\x12:\n" +
 	"\bposition\x18\x01 \x01(\v2\x1e.keelstate.v1.NonKeyedPositionR\bposition\x12\x1a\n" +
 	"\belements\x18\x02 \x03(\fR\belements\"`\n" +
 	"\x13ListNonKeyedRequest\x125\n" +
 	"\tfreshness\x18\x01 \x01(\v2\x17.keelstate.v1.FreshnessR\tfreshness\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\"\x93\x01\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\"\xc7\x01\n" +
 	"\fNonKeyedInfo\x121\n" +
 	"\x05state\x18\x01 \x01(\v2\x1b.keelstate.v1.NonKeyedStateR\x05state\x12\x18\n" +
 	"\aentries\x18\x02 \x01(\x04R\aentries\x12\x14\n" +
 	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\x12 \n" +
-	"\vparallelism\x18\x04 \x01(\rR\vparallelism\"\x86\x01\n" +
+	"\vparallelism\x18\x04 \x01(\rR\vparallelism\x12#\n" +
+	"\n" +
+	"generation\x18\x05 \x01(\x04H\x00R\n" +
+	"generation\x88\x01\x01B\r\n" +
+	"\v_generation\"\x86\x01\n" +
 	"\x14ListNonKeyedResponse\x12:\n" +
 	"\bposition\x18\x01 \x01(\v2\x1e.keelstate.v1.NonKeyedPositionR\bposition\x122\n" +
 	"\x06states\x18\x02 \x03(\v2\x1a.keelstate.v1.NonKeyedInfoR\x06states*\x90\x01\n" +
@@ -1206,6 +1253,10 @@ func file_keelstate_v1_nonkeyed_proto_init() {
 	if File_keelstate_v1_nonkeyed_proto != nil {
 		return
 	}
+	file_keelstate_v1_nonkeyed_proto_msgTypes[2].OneofWrappers = []any{}
+	file_keelstate_v1_nonkeyed_proto_msgTypes[5].OneofWrappers = []any{}
+	file_keelstate_v1_nonkeyed_proto_msgTypes[10].OneofWrappers = []any{}
+	file_keelstate_v1_nonkeyed_proto_msgTypes[13].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

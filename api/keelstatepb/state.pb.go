@@ -862,9 +862,11 @@ type WriteRequest struct {
 	// shard, epoch, previous, floor and the ordinals. The write is atomic and has one
 	// key. A session has one such write open at a time. Not for streams.
 	// See docs/writing-a-client.md.
-	Route         bool `protobuf:"varint,14,opt,name=route,proto3" json:"route,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Route bool `protobuf:"varint,14,opt,name=route,proto3" json:"route,omitempty"`
+	// In a routed write, incarnation 0 means the current one, unless this is set.
+	ExactIncarnation bool `protobuf:"varint,15,opt,name=exact_incarnation,json=exactIncarnation,proto3" json:"exact_incarnation,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *WriteRequest) Reset() {
@@ -991,6 +993,13 @@ func (x *WriteRequest) GetMutations() []*Mutation {
 func (x *WriteRequest) GetRoute() bool {
 	if x != nil {
 		return x.Route
+	}
+	return false
+}
+
+func (x *WriteRequest) GetExactIncarnation() bool {
+	if x != nil {
+		return x.ExactIncarnation
 	}
 	return false
 }
@@ -1739,8 +1748,11 @@ type ScanRequest struct {
 	Key              []byte                 `protobuf:"bytes,15,opt,name=key,proto3" json:"key,omitempty"`
 	MetadataRevision uint64                 `protobuf:"varint,16,opt,name=metadata_revision,json=metadataRevision,proto3" json:"metadata_revision,omitempty"` // as in WriteRequest
 	Replica          *ReplicaRead           `protobuf:"bytes,17,opt,name=replica,proto3" json:"replica,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// With filter_key: show what a write would find. That has no expired values, and
+	// refreshes no TTL.
+	Peek          bool `protobuf:"varint,18,opt,name=peek,proto3" json:"peek,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ScanRequest) Reset() {
@@ -1890,6 +1902,13 @@ func (x *ScanRequest) GetReplica() *ReplicaRead {
 		return x.Replica
 	}
 	return nil
+}
+
+func (x *ScanRequest) GetPeek() bool {
+	if x != nil {
+		return x.Peek
+	}
+	return false
 }
 
 type ScanItem struct {
@@ -2075,7 +2094,7 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"hasUserKey\x12\x19\n" +
 	"\buser_key\x18\x06 \x01(\fR\auserKey\x12\x14\n" +
 	"\x05value\x18\a \x01(\fR\x05value\x12\x18\n" +
-	"\aversion\x18\b \x01(\x04R\aversion\"\xcc\x03\n" +
+	"\aversion\x18\b \x01(\x04R\aversion\"\xf9\x03\n" +
 	"\fWriteRequest\x12\x10\n" +
 	"\x03tag\x18\x01 \x01(\x04R\x03tag\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\x04R\x05shard\x12\x14\n" +
@@ -2091,7 +2110,8 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\x11metadata_revision\x18\r \x01(\x04R\x10metadataRevision\x12@\n" +
 	"\rpreconditions\x18\v \x03(\v2\x1a.keelstate.v1.PreconditionR\rpreconditions\x124\n" +
 	"\tmutations\x18\f \x03(\v2\x16.keelstate.v1.MutationR\tmutations\x12\x14\n" +
-	"\x05route\x18\x0e \x01(\bR\x05route\"\x97\x01\n" +
+	"\x05route\x18\x0e \x01(\bR\x05route\x12+\n" +
+	"\x11exact_incarnation\x18\x0f \x01(\bR\x10exactIncarnation\"\x97\x01\n" +
 	"\vWriteResult\x12\x10\n" +
 	"\x03tag\x18\x01 \x01(\x04R\x03tag\x12/\n" +
 	"\x05error\x18\x02 \x01(\v2\x19.keelstate.v1.ErrorDetailR\x05error\x12)\n" +
@@ -2147,7 +2167,7 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\tReadBatch\x125\n" +
 	"\brequests\x18\x01 \x03(\v2\x19.keelstate.v1.ReadRequestR\brequests\"A\n" +
 	"\vReadResults\x122\n" +
-	"\aresults\x18\x01 \x03(\v2\x18.keelstate.v1.ReadResultR\aresults\"\xd7\x04\n" +
+	"\aresults\x18\x01 \x03(\v2\x18.keelstate.v1.ReadResultR\aresults\"\xeb\x04\n" +
 	"\vScanRequest\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12 \n" +
@@ -2169,7 +2189,8 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"filter_key\x18\x0e \x01(\bR\tfilterKey\x12\x10\n" +
 	"\x03key\x18\x0f \x01(\fR\x03key\x12+\n" +
 	"\x11metadata_revision\x18\x10 \x01(\x04R\x10metadataRevision\x123\n" +
-	"\areplica\x18\x11 \x01(\v2\x19.keelstate.v1.ReplicaReadR\areplica\"\x97\x01\n" +
+	"\areplica\x18\x11 \x01(\v2\x19.keelstate.v1.ReplicaReadR\areplica\x12\x12\n" +
+	"\x04peek\x18\x12 \x01(\bR\x04peek\"\x97\x01\n" +
 	"\bScanItem\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x125\n" +

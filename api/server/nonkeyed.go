@@ -176,7 +176,7 @@ func freshness(m *keelstatepb.Freshness) service.Freshness {
 }
 
 func nonKeyedPosition(p service.Position) *keelstatepb.NonKeyedPosition {
-	return &keelstatepb.NonKeyedPosition{Revision: &keelstatepb.Revision{Cluster: string(p.Cluster), Number: uint64(p.Revision)}, Barrier: p.Barrier}
+	return &keelstatepb.NonKeyedPosition{Revision: &keelstatepb.Revision{Cluster: string(p.Cluster), Number: uint64(p.Revision)}, Barrier: p.Barrier, Incarnation: p.Incarnation}
 }
 
 func entryMessage(e nonkeyed.Entry) *keelstatepb.BroadcastEntry {

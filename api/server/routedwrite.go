@@ -45,7 +45,9 @@ func (s *Server) routeWrite(ctx context.Context, w *keelstatepb.WriteRequest) (*
 	if err != nil {
 		return nil, err
 	}
-	w.Incarnation = cmp.Or(w.GetIncarnation(), uint64(r.view.Cluster().Incarnation))
+	if !w.GetExactIncarnation() {
+		w.Incarnation = cmp.Or(w.GetIncarnation(), uint64(r.view.Cluster().Incarnation))
+	}
 	w.MetadataRevision = max(w.GetMetadataRevision(), uint64(r.view.Revision()))
 	if isWatermark(w.Mutations[0]) {
 		return r.writeEverywhere(ctx, w)

@@ -58,6 +58,7 @@ func TestB38EmptyNullSeparatorsAfterRollbackAndRestore(t *testing.T) {
 				t.Fatal(err)
 			}
 			x.check("rolled back to the checkpoint", odd[:4])
+			wantRolledBack(t, "the next write", errOf(x.value.Set(x.ctx, odd[4], odd[4])))
 			x.write(odd[4:])
 			x.check("gone on behind the rollback", odd)
 			for _, from := range []*keelstatepb.Checkpoint{first, whole} {

@@ -70,9 +70,14 @@ func (p python) start(t *testing.T, c *nodes, modules ...string) (finish func())
 }
 
 func TestKillUnderThePythonClient(t *testing.T) {
-	p, c := installPython(t), newNodes(t, "rocks")
+	p, c := installPython(t), placeNodes(t, "node", "rocks")
+	c.args = []string{"--object-store", "file://" + t.TempDir()}
+	for i := range c.n {
+		c.start(i)
+	}
 	c.found(3)
 	client := c.client()
+	p.start(t, c, "test_rollback")() // before the Go client writes
 	checkSamples := writeSamples(t, client)
 	p.start(t, c, "test_codecs", "test_states", "test_misuse", "test_retries", "test_interop")()
 	t.Run("Go reads what Python wrote", checkSamples)

@@ -47,11 +47,13 @@ type Position struct {
 	Revision base.Revision  `json:"revision"`
 	// Barrier is the newest checkpoint that does not hold what follows (NS3).
 	Barrier uint64 `json:"barrier"`
+	// Incarnation is set in the answers to reads, which are not forwarded.
+	Incarnation *uint64 `json:"-"`
 }
 
 // PositionOf is the position of a view of an initialized cluster.
 func PositionOf(v *meta.View) Position {
-	return Position{Cluster: v.Cluster().ID, Revision: v.Revision(), Barrier: v.PassedBarrier()}
+	return Position{Cluster: v.Cluster().ID, Revision: v.Revision(), Barrier: v.PassedBarrier(), Incarnation: new(uint64(v.Cluster().Incarnation))}
 }
 
 // positionAt is that of a revision that the local copy has reached.

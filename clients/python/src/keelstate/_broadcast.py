@@ -8,6 +8,7 @@ import grpc
 
 from ._codecs import Codec
 from ._connection import Attempt, Connection
+from ._era import Era
 from ._errors import Error
 from ._sessions import Sessions
 from ._states import K, V
@@ -31,6 +32,11 @@ def _join_pages(stream: Iterator[pb.BroadcastPage]) -> pb.BroadcastPage:
         page = next(stream)
         whole.entries.extend(page.entries)
     return whole
+
+
+def _note_read(era: Era, position: pb.NonKeyedPosition) -> None:
+    if position.HasField("incarnation"):
+        era.saw(position.incarnation)
 
 
 class Broadcast(Generic[K, V]):
@@ -72,8 +78,10 @@ class Broadcast(Generic[K, V]):
 
     def entries(self, *, linearizable: bool = False) -> dict[K, V | None]:
         """Return the whole map at one revision."""
+        era = self._connection.eras.current
         _, stream, page = self._open_watch(linearizable, copy_only=True)
         stream.cancel()
+        _note_read(era, page.position)
         return self._update(page).entries
 
     def watch(self) -> Generator[Update[K, V], None, None]:
@@ -119,7 +127,9 @@ class Broadcast(Generic[K, V]):
     def _entry(self, key: K, linearizable: bool) -> pb.BroadcastEntry | None:
         request = pb.GetBroadcastEntryRequest(
             state=self._state, key=self._keys.encode(key), freshness=self._fresh(linearizable))
+        era = self._connection.eras.current
         reply = self._connection.call("NonKeyed/GetEntry", request, pb.GetBroadcastEntryResponse)
+        _note_read(era, reply.position)
         self._saw(reply.position)
         return reply.entry if reply.HasField("entry") else None
 

@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 import grpc
 from google.protobuf.message import Message
 
+from ._era import Eras
 from ._errors import Error, detail_of, from_detail
 from ._tls import Certificates
 from .v1 import cluster_pb2, common_pb2
@@ -61,6 +62,7 @@ class Connection:
         self.timeout = timeout
         # The highest numbers in any answer so far.
         self.revision = self.barrier = 0
+        self.eras = Eras()
         self._certs = certs
         self._endpoints = list(endpoints)
         self._addresses = list(dict.fromkeys(self._endpoints))  # the first is in use
@@ -82,19 +84,21 @@ class Connection:
             self.revision, self.barrier = max(self.revision, revision), max(self.barrier, barrier)
 
     def call(self, method: str, request: Message, reply: type[M],
-             deadline: float | None = None, writes: bool = False) -> M:
+             deadline: float | None = None, writes: bool = False, also: tuple[str, ...] = ()) -> M:
         if request.ByteSize() > _MAX_MESSAGE_BYTES:
             raise Error("too_large", "the request has more than 16 MiB; split it")
-        return self.run(lambda attempt: attempt.call(method, request, reply), deadline, writes)
+        return self.run(lambda attempt: attempt.call(method, request, reply), deadline, writes, also)
 
-    def run(self, send: Callable[[Attempt], T], deadline: float | None = None, writes: bool = False) -> T:
-        """Repeat send until a node decides it or the deadline passes."""
+    def run(self, send: Callable[[Attempt], T], deadline: float | None = None, writes: bool = False,
+            also: tuple[str, ...] = ()) -> T:
+        """Repeat send until a node decides it or the deadline passes. `also` has more reasons to retry."""
         deadline = deadline or self.deadline()
         if time.monotonic() >= self._topology_due:
             self._learn_topology(deadline)
-        return self._retry(send, deadline, writes)
+        return self._retry(send, deadline, writes, also)
 
-    def _retry(self, send: Callable[[Attempt], T], deadline: float, writes: bool) -> T:
+    def _retry(self, send: Callable[[Attempt], T], deadline: float, writes: bool,
+               also: tuple[str, ...] = ()) -> T:
         maybe_applied, pause, seconds = False, 0.01, _ATTEMPT_SECONDS
         untrusted: set[str] = set()
         while True:
@@ -113,7 +117,7 @@ class Connection:
             maybe_applied |= writes and detail.outcome != common_pb2.OUTCOME_NOT_APPLIED
             if detail.reason in ("unavailable", "unauthenticated") and self._reload_certs(attempt):
                 continue
-            if not (detail.retryable or detail.reason in _TRY_ANOTHER_NODE):
+            if not (detail.retryable or detail.reason in _TRY_ANOTHER_NODE or detail.reason in also):
                 raise from_detail(detail, maybe_applied)
             if detail.reason == "unauthenticated":
                 untrusted.add(attempt.address)

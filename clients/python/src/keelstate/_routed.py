@@ -12,14 +12,18 @@ class Routed:
     def __init__(self, connection: Connection, sessions: Sessions) -> None:
         self.connection, self._sessions = connection, sessions
 
-    def read(self, *queries: pb.Query, deadline: float | None = None) -> list[pb.Answer]:
+    def read(self, *queries: pb.Query, deadline: float | None = None) -> pb.ReadResult:
+        era = self.connection.eras.current
         request = pb.ReadRequest(route=True, metadata_revision=self.connection.revision, queries=queries)
-        result = self.connection.call("State/Read", request, pb.ReadResult, deadline)
+        # A node answers rolled_back while it lags behind the shard.
+        result = self.connection.call("State/Read", request, pb.ReadResult, deadline, also=("rolled_back",))
         self.connection.saw(barrier=result.token.barrier)
+        if result.HasField("token"):
+            era.saw(result.token.incarnation)
         for answer in result.answers:
             if answer.HasField("error"):
                 raise from_detail(answer.error)
-        return list(result.answers)
+        return result
 
     def write(self, *mutations: pb.Mutation, conditions: Iterable[pb.Precondition] = (),
               in_session: bool = True) -> None:
@@ -29,5 +33,10 @@ class Routed:
         if in_session:
             result = self._sessions.write("State/Write", request, pb.WriteResult)
         else:
-            result = self.connection.call("State/Write", request, pb.WriteResult, writes=True)
+            with self.connection.eras.writing() as era:
+                if era.incarnation is not None:
+                    request.incarnation, request.exact_incarnation = era.incarnation, True
+                result = self.connection.call("State/Write", request, pb.WriteResult, writes=True,
+                                              also=() if request.exact_incarnation else ("rolled_back",))
+                era.saw(result.token.incarnation)
         self.connection.saw(barrier=result.token.barrier)

@@ -6,6 +6,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from ._connection import Connection, M
+from ._era import Era
 from ._errors import Error
 from .v1 import cluster_pb2, nonkeyed_pb2, state_pb2
 
@@ -17,6 +18,7 @@ _CLOSE_SECONDS = 2.0
 class _Session:
     id: int
     renewed: float
+    incarnation: int  # the only one in which its writes can apply
     sequence: int = 0
 
 
@@ -30,31 +32,54 @@ class Sessions:
     def write(self, method: str, request: state_pb2.WriteRequest | nonkeyed_pb2.NonKeyedWriteRequest,
               reply: type[M]) -> M:
         deadline = self._connection.deadline()
-        session = self._borrow(deadline)
-        session.sequence += 1
-        request.session, request.sequence = session.id, session.sequence
-        try:
-            return self._connection.call(method, request, reply, deadline, writes=True)
-        except Error as e:
-            if e.reason in ("session_ended", "rolled_back"):
-                for suspect in (session, *self._idle.copy()):
-                    suspect.renewed -= _RENEW_SECONDS
-            raise
-        finally:
-            self._idle.append(session)
+        with self._connection.eras.writing() as era:
+            session = self._borrow(era, deadline)
+            try:
+                era.check(session.incarnation)
+                era.saw(session.incarnation)
+                session.sequence += 1
+                request.session, request.sequence = session.id, session.sequence
+                return self._connection.call(method, request, reply, deadline, writes=True)
+            except Error as e:
+                if e.reason in ("session_ended", "rolled_back"):
+                    for suspect in (session, *self._idle.copy()):
+                        suspect.renewed -= _RENEW_SECONDS
+                if e.reason == "session_ended":
+                    era.check(self._incarnation_now(deadline), type(e))
+                raise
+            finally:
+                self._idle.append(session)
 
-    def _borrow(self, deadline: float) -> _Session:
+    def _incarnation_now(self, deadline: float) -> int:
+        """Return 0 if the cluster does not say. The next write then finds it out."""
+        try:
+            session = self._open(deadline)
+        except Error:
+            return 0
+        self._idle.appendleft(session)
+        return session.incarnation
+
+    def _borrow(self, era: Era, deadline: float) -> _Session:
         with suppress(IndexError):
-            session = self._idle.pop()
-            if time.monotonic() - session.renewed < _RENEW_SECONDS or self._renew(session, deadline):
-                return session
+            while True:
+                session = self._idle.pop()
+                if session.incarnation >= max(era.floor, era.incarnation or 0) and (
+                        time.monotonic() - session.renewed < _RENEW_SECONDS
+                        or self._renew(session, deadline)):
+                    return session
+        return self._open(deadline)
+
+    def _open(self, deadline: float) -> _Session:
         # The lease outlasts a write that starts just before a renewal is due.
         request = cluster_pb2.OpenSessionRequest(
             lease_ms=int(1000 * (2 * _RENEW_SECONDS + self._connection.timeout)))
         started = time.monotonic()
         opened = self._connection.call("Cluster/OpenSession", request, cluster_pb2.Session, deadline)
         self._connection.saw(revision=opened.revision)
-        return _Session(opened.id, started)
+        # If the incarnation has changed again since, the session has ended and applies nothing.
+        since = cluster_pb2.GetTopologyRequest(min_revision=opened.revision)
+        topology = self._connection.call("Cluster/GetTopology", since, cluster_pb2.Topology, deadline)
+        return _Session(opened.id, started, topology.incarnation)
 
     def _renew(self, session: _Session, deadline: float) -> bool:
         session.renewed = time.monotonic()

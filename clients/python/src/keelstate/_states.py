@@ -7,7 +7,7 @@ from datetime import datetime, timedelta, timezone
 from typing import Any, Generic, Self, TypeVar
 
 from ._codecs import BYTES, STRING, Codec
-from ._errors import PreconditionFailed, invalid
+from ._errors import Error, PreconditionFailed, invalid
 from ._routed import Routed
 from .v1 import state_pb2 as pb
 
@@ -89,7 +89,7 @@ class _State(Generic[K, V]):
         return pb.Query(kind=kind, **self._cell(key), **fields)
 
     def _ask(self, kind: pb.QueryKind, key: K, **fields: Any) -> pb.Answer:
-        return self._api.read(self._query(kind, key, **fields))[0]
+        return self._api.read(self._query(kind, key, **fields)).answers[0]
 
 
 class _Single(_State[K, V], Generic[K, V, R]):
@@ -105,7 +105,7 @@ class _Single(_State[K, V], Generic[K, V, R]):
 
     def get_many(self, keys: Iterable[K]) -> list[R | None]:
         """Read up to 10,000 keys in one call. Each shard is read at its own instant."""
-        answers = self._api.read(*(self._query(pb.QUERY_KIND_GET, key) for key in _several(keys)))
+        answers = self._api.read(*(self._query(pb.QUERY_KIND_GET, key) for key in _several(keys))).answers
         return [self._results.decode(a.value) if a.found else None for a in answers]
 
     def load(self, key: K) -> Item[R] | None:
@@ -174,7 +174,7 @@ class List(_Appending[K, V]):
         elements: list[V] = []
         start = b""
         while True:
-            page, head = self._api.read(query, first, deadline=deadline)
+            page, head = self._api.read(query, first, deadline=deadline).answers
             if query.cursor and head.next != start:
                 elements, query.cursor = [], b""
                 continue
@@ -220,9 +220,12 @@ class Map(_State[K, V], Generic[K, U, V]):
 
     def items(self, key: K) -> Iterator[tuple[U, V | None]]:
         """Yield the entries in order. Each page of 10,000 entries or 4 MiB is from one instant."""
-        cursor = b""
+        cursor, began = b"", None
         while True:
-            page = self._ask(pb.QUERY_KIND_PAGE, key, cursor=cursor, **_LARGEST_PAGE)
+            result = self._api.read(self._query(pb.QUERY_KIND_PAGE, key, cursor=cursor, **_LARGEST_PAGE))
+            if began not in (None, result.token.incarnation):
+                raise Error("rolled_back", "the cluster was rolled back between two pages; iterate again")
+            page, began = result.answers[0], result.token.incarnation
             for entry in page.entries:
                 yield self._user_keys.decode(entry.user_key), self._decode(entry)
             if not (cursor := page.next):

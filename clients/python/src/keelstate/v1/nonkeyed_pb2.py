@@ -13,7 +13,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1bkeelstate/v1/nonkeyed.proto\x12\x0ckeelstate.v1\"Q\n\rNonKeyedState\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x10\n\x08key_type\x18\x03 \x01(\t\x12\x12\n\nvalue_type\x18\x04 \x01(\t\"+\n\x08Revision\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x0e\n\x06number\x18\x02 \x01(\x04\"M\n\x10NonKeyedPosition\x12(\n\x08revision\x18\x01 \x01(\x0b\x32\x16.keelstate.v1.Revision\x12\x0f\n\x07\x62\x61rrier\x18\x02 \x01(\x04\"Y\n\tFreshness\x12\x0c\n\x04seen\x18\x01 \x01(\x04\x12(\n\x08\x61t_least\x18\x02 \x01(\x0b\x32\x16.keelstate.v1.Revision\x12\x14\n\x0clinearizable\x18\x03 \x01(\x08\"]\n\x0e\x42roadcastEntry\x12\x0b\n\x03key\x18\x01 \x01(\x0c\x12\r\n\x05value\x18\x02 \x01(\x0c\x12\x0c\n\x04null\x18\x03 \x01(\x08\x12\x0f\n\x07removed\x18\x04 \x01(\x08\x12\x10\n\x08revision\x18\x05 \x01(\x04\"\xf2\x01\n\x14NonKeyedWriteRequest\x12\x0f\n\x07session\x18\x01 \x01(\x04\x12\x10\n\x08sequence\x18\x02 \x01(\x04\x12*\n\x05state\x18\x03 \x01(\x0b\x32\x1b.keelstate.v1.NonKeyedState\x12$\n\x02op\x18\x04 \x01(\x0e\x32\x18.keelstate.v1.NonKeyedOp\x12-\n\x07\x65ntries\x18\x05 \x03(\x0b\x32\x1c.keelstate.v1.BroadcastEntry\x12\x13\n\x0bparallelism\x18\x06 \x01(\r\x12\x0f\n\x07subtask\x18\x07 \x01(\r\x12\x10\n\x08\x65lements\x18\x08 \x03(\x0c\"\x7f\n\x18GetBroadcastEntryRequest\x12*\n\x05state\x18\x01 \x01(\x0b\x32\x1b.keelstate.v1.NonKeyedState\x12*\n\tfreshness\x18\x02 \x01(\x0b\x32\x17.keelstate.v1.Freshness\x12\x0b\n\x03key\x18\x03 \x01(\x0c\"z\n\x19GetBroadcastEntryResponse\x12\x30\n\x08position\x18\x01 \x01(\x0b\x32\x1e.keelstate.v1.NonKeyedPosition\x12+\n\x05\x65ntry\x18\x02 \x01(\x0b\x32\x1c.keelstate.v1.BroadcastEntry\"\xa9\x01\n\x15WatchBroadcastRequest\x12*\n\x05state\x18\x01 \x01(\x0b\x32\x1b.keelstate.v1.NonKeyedState\x12*\n\tfreshness\x18\x02 \x01(\x0b\x32\x17.keelstate.v1.Freshness\x12%\n\x05\x61\x66ter\x18\x03 \x01(\x0b\x32\x16.keelstate.v1.Revision\x12\x11\n\tcopy_only\x18\x04 \x01(\x08\"\xa0\x01\n\rBroadcastPage\x12\x30\n\x08position\x18\x01 \x01(\x0b\x32\x1e.keelstate.v1.NonKeyedPosition\x12-\n\x07\x65ntries\x18\x02 \x03(\x0b\x32\x1c.keelstate.v1.BroadcastEntry\x12\x0c\n\x04\x66ull\x18\x03 \x01(\x08\x12\x0c\n\x04more\x18\x04 \x01(\x08\x12\x12\n\nleaderless\x18\x05 \x01(\x08\"{\n\x1aGetOperatorElementsRequest\x12*\n\x05state\x18\x01 \x01(\x0b\x32\x1b.keelstate.v1.NonKeyedState\x12\x13\n\x0bparallelism\x18\x02 \x01(\r\x12\x0f\n\x07subtask\x18\x03 \x01(\r\x12\x0b\n\x03\x61ll\x18\x04 \x01(\x08\"a\n\x1bGetOperatorElementsResponse\x12\x30\n\x08position\x18\x01 \x01(\x0b\x32\x1e.keelstate.v1.NonKeyedPosition\x12\x10\n\x08\x65lements\x18\x02 \x03(\x0c\"O\n\x13ListNonKeyedRequest\x12*\n\tfreshness\x18\x01 \x01(\x0b\x32\x17.keelstate.v1.Freshness\x12\x0c\n\x04name\x18\x02 \x01(\t\"o\n\x0cNonKeyedInfo\x12*\n\x05state\x18\x01 \x01(\x0b\x32\x1b.keelstate.v1.NonKeyedState\x12\x0f\n\x07\x65ntries\x18\x02 \x01(\x04\x12\r\n\x05\x62ytes\x18\x03 \x01(\x04\x12\x13\n\x0bparallelism\x18\x04 \x01(\r\"t\n\x14ListNonKeyedResponse\x12\x30\n\x08position\x18\x01 \x01(\x0b\x32\x1e.keelstate.v1.NonKeyedPosition\x12*\n\x06states\x18\x02 \x03(\x0b\x32\x1a.keelstate.v1.NonKeyedInfo*\x90\x01\n\nNonKeyedOp\x12\x1c\n\x18NON_KEYED_OP_UNSPECIFIED\x10\x00\x12\x14\n\x10NON_KEYED_OP_ADD\x10\x01\x12\x18\n\x14NON_KEYED_OP_REPLACE\x10\x02\x12\x1d\n\x19NON_KEYED_OP_REDISTRIBUTE\x10\x03\x12\x15\n\x11NON_KEYED_OP_DROP\x10\x04\x32\x80\x04\n\x08NonKeyed\x12K\n\x05Write\x12\".keelstate.v1.NonKeyedWriteRequest\x1a\x1e.keelstate.v1.NonKeyedPosition\x12[\n\x08GetEntry\x12&.keelstate.v1.GetBroadcastEntryRequest\x1a\'.keelstate.v1.GetBroadcastEntryResponse\x12K\n\x05Watch\x12#.keelstate.v1.WatchBroadcastRequest\x1a\x1b.keelstate.v1.BroadcastPage0\x01\x12\x62\n\x0bGetElements\x12(.keelstate.v1.GetOperatorElementsRequest\x1a).keelstate.v1.GetOperatorElementsResponse\x12M\n\x04List\x12!.keelstate.v1.ListNonKeyedRequest\x1a\".keelstate.v1.ListNonKeyedResponse\x12J\n\x0fWaitForRevision\x12\x17.keelstate.v1.Freshness\x1a\x1e.keelstate.v1.NonKeyedPositionB<Z:github.com/keelstate/keelstate/api/keelstatepb;keelstatepbb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1bkeelstate/v1/nonkeyed.proto\x12\x0ckeelstate.v1\"Q\n\rNonKeyedState\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x10\n\x08key_type\x18\x03 \x01(\t\x12\x12\n\nvalue_type\x18\x04 \x01(\t\"+\n\x08Revision\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x0e\n\x06number\x18\x02 \x01(\x04\"w\n\x10NonKeyedPosition\x12(\n\x08revision\x18\x01 \x01(\x0b\x32\x16.keelstate.v1.Revision\x12\x0f\n\x07\x62\x61rrier\x18\x02 \x01(\x04\x12\x18\n\x0bincarnation\x18\x03 \x01(\x04H\x00\x88\x01\x01\x42\x0e\n\x0c_incarnation\"Y\n\tFreshness\x12\x0c\n\x04seen\x18\x01 \x01(\x04\x12(\n\x08\x61t_least\x18\x02 \x01(\x0b\x32\x16.keelstate.v1.Revision\x12\x14\n\x0clinearizable\x18\x03 \x01(\x08\"]\n\x0e\x42roadcastEntry\x12\x0b\n\x03key\x18\x01 \x01(\x0c\x12\r\n\x05value\x18\x02 \x01(\x0c\x12\x0c\n\x04null\x18\x03 \x01(\x08\x12\x0f\n\x07removed\x18\x04 \x01(\x08\x12\x10\n\x08revision\x18\x05 \x01(\x04\"\x9a\x02\n\x14NonKeyedWriteRequest\x12\x0f\n\x07session\x18\x01 \x01(\x04\x12\x10\n\x08sequence\x18\x02 \x01(\x04\x12*\n\x05state\x18\x03 \x01(\x0b\x32\x1b.keelstate.v1.NonKeyedState\x12$\n\x02op\x18\x04 \x01(\x0e\x32\x18.keelstate.v1.NonKeyedOp\x12-\n\x07\x65ntries\x18\x05 \x03(\x0b\x32\x1c.keelstate.v1.BroadcastEntry\x12\x13\n\x0bparallelism\x18\x06 \x01(\r\x12\x0f\n\x07subtask\x18\x07 \x01(\r\x12\x10\n\x08\x65lements\x18\x08 \x03(\x0c\x12\x17\n\ngeneration\x18\t \x01(\x04H\x00\x88\x01\x01\x42\r\n\x0b_generation\"\x7f\n\x18GetBroadcastEntryRequest\x12*\n\x05state\x18\x01 \x01(\x0b\x32\x1b.keelstate.v1.NonKeyedState\x12*\n\tfreshness\x18\x02 \x01(\x0b\x32\x17.keelstate.v1.Freshness\x12\x0b\n\x03key\x18\x03 \x01(\x0c\"z\n\x19GetBroadcastEntryResponse\x12\x30\n\x08position\x18\x01 \x01(\x0b\x32\x1e.keelstate.v1.NonKeyedPosition\x12+\n\x05\x65ntry\x18\x02 \x01(\x0b\x32\x1c.keelstate.v1.BroadcastEntry\"\xa9\x01\n\x15WatchBroadcastRequest\x12*\n\x05state\x18\x01 \x01(\x0b\x32\x1b.keelstate.v1.NonKeyedState\x12*\n\tfreshness\x18\x02 \x01(\x0b\x32\x17.keelstate.v1.Freshness\x12%\n\x05\x61\x66ter\x18\x03 \x01(\x0b\x32\x16.keelstate.v1.Revision\x12\x11\n\tcopy_only\x18\x04 \x01(\x08\"\xa0\x01\n\rBroadcastPage\x12\x30\n\x08position\x18\x01 \x01(\x0b\x32\x1e.keelstate.v1.NonKeyedPosition\x12-\n\x07\x65ntries\x18\x02 \x03(\x0b\x32\x1c.keelstate.v1.BroadcastEntry\x12\x0c\n\x04\x66ull\x18\x03 \x01(\x08\x12\x0c\n\x04more\x18\x04 \x01(\x08\x12\x12\n\nleaderless\x18\x05 \x01(\x08\"\xa3\x01\n\x1aGetOperatorElementsRequest\x12*\n\x05state\x18\x01 \x01(\x0b\x32\x1b.keelstate.v1.NonKeyedState\x12\x13\n\x0bparallelism\x18\x02 \x01(\r\x12\x0f\n\x07subtask\x18\x03 \x01(\r\x12\x0b\n\x03\x61ll\x18\x04 \x01(\x08\x12\x17\n\ngeneration\x18\x05 \x01(\x04H\x00\x88\x01\x01\x42\r\n\x0b_generation\"a\n\x1bGetOperatorElementsResponse\x12\x30\n\x08position\x18\x01 \x01(\x0b\x32\x1e.keelstate.v1.NonKeyedPosition\x12\x10\n\x08\x65lements\x18\x02 \x03(\x0c\"O\n\x13ListNonKeyedRequest\x12*\n\tfreshness\x18\x01 \x01(\x0b\x32\x17.keelstate.v1.Freshness\x12\x0c\n\x04name\x18\x02 \x01(\t\"\x97\x01\n\x0cNonKeyedInfo\x12*\n\x05state\x18\x01 \x01(\x0b\x32\x1b.keelstate.v1.NonKeyedState\x12\x0f\n\x07\x65ntries\x18\x02 \x01(\x04\x12\r\n\x05\x62ytes\x18\x03 \x01(\x04\x12\x13\n\x0bparallelism\x18\x04 \x01(\r\x12\x17\n\ngeneration\x18\x05 \x01(\x04H\x00\x88\x01\x01\x42\r\n\x0b_generation\"t\n\x14ListNonKeyedResponse\x12\x30\n\x08position\x18\x01 \x01(\x0b\x32\x1e.keelstate.v1.NonKeyedPosition\x12*\n\x06states\x18\x02 \x03(\x0b\x32\x1a.keelstate.v1.NonKeyedInfo*\x90\x01\n\nNonKeyedOp\x12\x1c\n\x18NON_KEYED_OP_UNSPECIFIED\x10\x00\x12\x14\n\x10NON_KEYED_OP_ADD\x10\x01\x12\x18\n\x14NON_KEYED_OP_REPLACE\x10\x02\x12\x1d\n\x19NON_KEYED_OP_REDISTRIBUTE\x10\x03\x12\x15\n\x11NON_KEYED_OP_DROP\x10\x04\x32\x80\x04\n\x08NonKeyed\x12K\n\x05Write\x12\".keelstate.v1.NonKeyedWriteRequest\x1a\x1e.keelstate.v1.NonKeyedPosition\x12[\n\x08GetEntry\x12&.keelstate.v1.GetBroadcastEntryRequest\x1a\'.keelstate.v1.GetBroadcastEntryResponse\x12K\n\x05Watch\x12#.keelstate.v1.WatchBroadcastRequest\x1a\x1b.keelstate.v1.BroadcastPage0\x01\x12\x62\n\x0bGetElements\x12(.keelstate.v1.GetOperatorElementsRequest\x1a).keelstate.v1.GetOperatorElementsResponse\x12M\n\x04List\x12!.keelstate.v1.ListNonKeyedRequest\x1a\".keelstate.v1.ListNonKeyedResponse\x12J\n\x0fWaitForRevision\x12\x17.keelstate.v1.Freshness\x1a\x1e.keelstate.v1.NonKeyedPositionB<Z:github.com/keelstate/keelstate/api/keelstatepb;keelstatepbb\x06proto3')
 
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, globals())
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'keelstate.v1.nonkeyed_pb2', globals())
@@ -21,38 +21,38 @@ if _descriptor._USE_C_DESCRIPTORS == False:
 
   DESCRIPTOR._options = None
   DESCRIPTOR._serialized_options = b'Z:github.com/keelstate/keelstate/api/keelstatepb;keelstatepb'
-  _NONKEYEDOP._serialized_start=1808
-  _NONKEYEDOP._serialized_end=1952
+  _NONKEYEDOP._serialized_start=1972
+  _NONKEYEDOP._serialized_end=2116
   _NONKEYEDSTATE._serialized_start=45
   _NONKEYEDSTATE._serialized_end=126
   _REVISION._serialized_start=128
   _REVISION._serialized_end=171
   _NONKEYEDPOSITION._serialized_start=173
-  _NONKEYEDPOSITION._serialized_end=250
-  _FRESHNESS._serialized_start=252
-  _FRESHNESS._serialized_end=341
-  _BROADCASTENTRY._serialized_start=343
-  _BROADCASTENTRY._serialized_end=436
-  _NONKEYEDWRITEREQUEST._serialized_start=439
-  _NONKEYEDWRITEREQUEST._serialized_end=681
-  _GETBROADCASTENTRYREQUEST._serialized_start=683
-  _GETBROADCASTENTRYREQUEST._serialized_end=810
-  _GETBROADCASTENTRYRESPONSE._serialized_start=812
-  _GETBROADCASTENTRYRESPONSE._serialized_end=934
-  _WATCHBROADCASTREQUEST._serialized_start=937
-  _WATCHBROADCASTREQUEST._serialized_end=1106
-  _BROADCASTPAGE._serialized_start=1109
-  _BROADCASTPAGE._serialized_end=1269
-  _GETOPERATORELEMENTSREQUEST._serialized_start=1271
-  _GETOPERATORELEMENTSREQUEST._serialized_end=1394
-  _GETOPERATORELEMENTSRESPONSE._serialized_start=1396
-  _GETOPERATORELEMENTSRESPONSE._serialized_end=1493
-  _LISTNONKEYEDREQUEST._serialized_start=1495
-  _LISTNONKEYEDREQUEST._serialized_end=1574
-  _NONKEYEDINFO._serialized_start=1576
-  _NONKEYEDINFO._serialized_end=1687
-  _LISTNONKEYEDRESPONSE._serialized_start=1689
-  _LISTNONKEYEDRESPONSE._serialized_end=1805
-  _NONKEYED._serialized_start=1955
-  _NONKEYED._serialized_end=2467
+  _NONKEYEDPOSITION._serialized_end=292
+  _FRESHNESS._serialized_start=294
+  _FRESHNESS._serialized_end=383
+  _BROADCASTENTRY._serialized_start=385
+  _BROADCASTENTRY._serialized_end=478
+  _NONKEYEDWRITEREQUEST._serialized_start=481
+  _NONKEYEDWRITEREQUEST._serialized_end=763
+  _GETBROADCASTENTRYREQUEST._serialized_start=765
+  _GETBROADCASTENTRYREQUEST._serialized_end=892
+  _GETBROADCASTENTRYRESPONSE._serialized_start=894
+  _GETBROADCASTENTRYRESPONSE._serialized_end=1016
+  _WATCHBROADCASTREQUEST._serialized_start=1019
+  _WATCHBROADCASTREQUEST._serialized_end=1188
+  _BROADCASTPAGE._serialized_start=1191
+  _BROADCASTPAGE._serialized_end=1351
+  _GETOPERATORELEMENTSREQUEST._serialized_start=1354
+  _GETOPERATORELEMENTSREQUEST._serialized_end=1517
+  _GETOPERATORELEMENTSRESPONSE._serialized_start=1519
+  _GETOPERATORELEMENTSRESPONSE._serialized_end=1616
+  _LISTNONKEYEDREQUEST._serialized_start=1618
+  _LISTNONKEYEDREQUEST._serialized_end=1697
+  _NONKEYEDINFO._serialized_start=1700
+  _NONKEYEDINFO._serialized_end=1851
+  _LISTNONKEYEDRESPONSE._serialized_start=1853
+  _LISTNONKEYEDRESPONSE._serialized_end=1969
+  _NONKEYED._serialized_start=2119
+  _NONKEYED._serialized_end=2631
 # @@protoc_insertion_point(module_scope)

@@ -68,16 +68,18 @@ class GetBroadcastEntryResponse(_message.Message):
     def __init__(self, position: _Optional[_Union[NonKeyedPosition, _Mapping]] = ..., entry: _Optional[_Union[BroadcastEntry, _Mapping]] = ...) -> None: ...
 
 class GetOperatorElementsRequest(_message.Message):
-    __slots__ = ["all", "parallelism", "state", "subtask"]
+    __slots__ = ["all", "generation", "parallelism", "state", "subtask"]
     ALL_FIELD_NUMBER: _ClassVar[int]
+    GENERATION_FIELD_NUMBER: _ClassVar[int]
     PARALLELISM_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     SUBTASK_FIELD_NUMBER: _ClassVar[int]
     all: bool
+    generation: int
     parallelism: int
     state: NonKeyedState
     subtask: int
-    def __init__(self, state: _Optional[_Union[NonKeyedState, _Mapping]] = ..., parallelism: _Optional[int] = ..., subtask: _Optional[int] = ..., all: bool = ...) -> None: ...
+    def __init__(self, state: _Optional[_Union[NonKeyedState, _Mapping]] = ..., parallelism: _Optional[int] = ..., subtask: _Optional[int] = ..., all: bool = ..., generation: _Optional[int] = ...) -> None: ...
 
 class GetOperatorElementsResponse(_message.Message):
     __slots__ = ["elements", "position"]
@@ -104,24 +106,28 @@ class ListNonKeyedResponse(_message.Message):
     def __init__(self, position: _Optional[_Union[NonKeyedPosition, _Mapping]] = ..., states: _Optional[_Iterable[_Union[NonKeyedInfo, _Mapping]]] = ...) -> None: ...
 
 class NonKeyedInfo(_message.Message):
-    __slots__ = ["bytes", "entries", "parallelism", "state"]
+    __slots__ = ["bytes", "entries", "generation", "parallelism", "state"]
     BYTES_FIELD_NUMBER: _ClassVar[int]
     ENTRIES_FIELD_NUMBER: _ClassVar[int]
+    GENERATION_FIELD_NUMBER: _ClassVar[int]
     PARALLELISM_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     bytes: int
     entries: int
+    generation: int
     parallelism: int
     state: NonKeyedState
-    def __init__(self, state: _Optional[_Union[NonKeyedState, _Mapping]] = ..., entries: _Optional[int] = ..., bytes: _Optional[int] = ..., parallelism: _Optional[int] = ...) -> None: ...
+    def __init__(self, state: _Optional[_Union[NonKeyedState, _Mapping]] = ..., entries: _Optional[int] = ..., bytes: _Optional[int] = ..., parallelism: _Optional[int] = ..., generation: _Optional[int] = ...) -> None: ...
 
 class NonKeyedPosition(_message.Message):
-    __slots__ = ["barrier", "revision"]
+    __slots__ = ["barrier", "incarnation", "revision"]
     BARRIER_FIELD_NUMBER: _ClassVar[int]
+    INCARNATION_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     barrier: int
+    incarnation: int
     revision: Revision
-    def __init__(self, revision: _Optional[_Union[Revision, _Mapping]] = ..., barrier: _Optional[int] = ...) -> None: ...
+    def __init__(self, revision: _Optional[_Union[Revision, _Mapping]] = ..., barrier: _Optional[int] = ..., incarnation: _Optional[int] = ...) -> None: ...
 
 class NonKeyedState(_message.Message):
     __slots__ = ["key_type", "kind", "name", "value_type"]
@@ -136,9 +142,10 @@ class NonKeyedState(_message.Message):
     def __init__(self, name: _Optional[str] = ..., kind: _Optional[str] = ..., key_type: _Optional[str] = ..., value_type: _Optional[str] = ...) -> None: ...
 
 class NonKeyedWriteRequest(_message.Message):
-    __slots__ = ["elements", "entries", "op", "parallelism", "sequence", "session", "state", "subtask"]
+    __slots__ = ["elements", "entries", "generation", "op", "parallelism", "sequence", "session", "state", "subtask"]
     ELEMENTS_FIELD_NUMBER: _ClassVar[int]
     ENTRIES_FIELD_NUMBER: _ClassVar[int]
+    GENERATION_FIELD_NUMBER: _ClassVar[int]
     OP_FIELD_NUMBER: _ClassVar[int]
     PARALLELISM_FIELD_NUMBER: _ClassVar[int]
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
@@ -147,13 +154,14 @@ class NonKeyedWriteRequest(_message.Message):
     SUBTASK_FIELD_NUMBER: _ClassVar[int]
     elements: _containers.RepeatedScalarFieldContainer[bytes]
     entries: _containers.RepeatedCompositeFieldContainer[BroadcastEntry]
+    generation: int
     op: NonKeyedOp
     parallelism: int
     sequence: int
     session: int
     state: NonKeyedState
     subtask: int
-    def __init__(self, session: _Optional[int] = ..., sequence: _Optional[int] = ..., state: _Optional[_Union[NonKeyedState, _Mapping]] = ..., op: _Optional[_Union[NonKeyedOp, str]] = ..., entries: _Optional[_Iterable[_Union[BroadcastEntry, _Mapping]]] = ..., parallelism: _Optional[int] = ..., subtask: _Optional[int] = ..., elements: _Optional[_Iterable[bytes]] = ...) -> None: ...
+    def __init__(self, session: _Optional[int] = ..., sequence: _Optional[int] = ..., state: _Optional[_Union[NonKeyedState, _Mapping]] = ..., op: _Optional[_Union[NonKeyedOp, str]] = ..., entries: _Optional[_Iterable[_Union[BroadcastEntry, _Mapping]]] = ..., parallelism: _Optional[int] = ..., subtask: _Optional[int] = ..., elements: _Optional[_Iterable[bytes]] = ..., generation: _Optional[int] = ...) -> None: ...
 
 class Revision(_message.Message):
     __slots__ = ["cluster", "number"]

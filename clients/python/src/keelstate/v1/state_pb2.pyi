@@ -257,7 +257,7 @@ class ScanPage(_message.Message):
     def __init__(self, items: _Optional[_Iterable[_Union[ScanItem, _Mapping]]] = ..., cursor: _Optional[bytes] = ..., token: _Optional[_Union[_common_pb2.Token, _Mapping]] = ...) -> None: ...
 
 class ScanRequest(_message.Message):
-    __slots__ = ["consistency", "cursor", "epoch", "filter_key", "filter_namespace", "incarnation", "key", "keys_only", "limit", "metadata_revision", "namespace", "page_bytes", "page_items", "range", "replica", "shard", "state"]
+    __slots__ = ["consistency", "cursor", "epoch", "filter_key", "filter_namespace", "incarnation", "key", "keys_only", "limit", "metadata_revision", "namespace", "page_bytes", "page_items", "peek", "range", "replica", "shard", "state"]
     CONSISTENCY_FIELD_NUMBER: _ClassVar[int]
     CURSOR_FIELD_NUMBER: _ClassVar[int]
     EPOCH_FIELD_NUMBER: _ClassVar[int]
@@ -271,6 +271,7 @@ class ScanRequest(_message.Message):
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     PAGE_BYTES_FIELD_NUMBER: _ClassVar[int]
     PAGE_ITEMS_FIELD_NUMBER: _ClassVar[int]
+    PEEK_FIELD_NUMBER: _ClassVar[int]
     RANGE_FIELD_NUMBER: _ClassVar[int]
     REPLICA_FIELD_NUMBER: _ClassVar[int]
     SHARD_FIELD_NUMBER: _ClassVar[int]
@@ -288,11 +289,12 @@ class ScanRequest(_message.Message):
     namespace: Namespace
     page_bytes: int
     page_items: int
+    peek: bool
     range: _common_pb2.Range
     replica: ReplicaRead
     shard: int
     state: int
-    def __init__(self, shard: _Optional[int] = ..., epoch: _Optional[int] = ..., incarnation: _Optional[int] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., state: _Optional[int] = ..., range: _Optional[_Union[_common_pb2.Range, _Mapping]] = ..., filter_namespace: bool = ..., namespace: _Optional[_Union[Namespace, _Mapping]] = ..., keys_only: bool = ..., page_items: _Optional[int] = ..., page_bytes: _Optional[int] = ..., limit: _Optional[int] = ..., cursor: _Optional[bytes] = ..., filter_key: bool = ..., key: _Optional[bytes] = ..., metadata_revision: _Optional[int] = ..., replica: _Optional[_Union[ReplicaRead, _Mapping]] = ...) -> None: ...
+    def __init__(self, shard: _Optional[int] = ..., epoch: _Optional[int] = ..., incarnation: _Optional[int] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., state: _Optional[int] = ..., range: _Optional[_Union[_common_pb2.Range, _Mapping]] = ..., filter_namespace: bool = ..., namespace: _Optional[_Union[Namespace, _Mapping]] = ..., keys_only: bool = ..., page_items: _Optional[int] = ..., page_bytes: _Optional[int] = ..., limit: _Optional[int] = ..., cursor: _Optional[bytes] = ..., filter_key: bool = ..., key: _Optional[bytes] = ..., metadata_revision: _Optional[int] = ..., replica: _Optional[_Union[ReplicaRead, _Mapping]] = ..., peek: bool = ...) -> None: ...
 
 class WriteBatch(_message.Message):
     __slots__ = ["requests"]
@@ -301,10 +303,11 @@ class WriteBatch(_message.Message):
     def __init__(self, requests: _Optional[_Iterable[_Union[WriteRequest, _Mapping]]] = ...) -> None: ...
 
 class WriteRequest(_message.Message):
-    __slots__ = ["atomic", "barrier_seen", "epoch", "floor", "incarnation", "metadata_revision", "mutations", "preconditions", "previous", "route", "sequence", "session", "shard", "tag"]
+    __slots__ = ["atomic", "barrier_seen", "epoch", "exact_incarnation", "floor", "incarnation", "metadata_revision", "mutations", "preconditions", "previous", "route", "sequence", "session", "shard", "tag"]
     ATOMIC_FIELD_NUMBER: _ClassVar[int]
     BARRIER_SEEN_FIELD_NUMBER: _ClassVar[int]
     EPOCH_FIELD_NUMBER: _ClassVar[int]
+    EXACT_INCARNATION_FIELD_NUMBER: _ClassVar[int]
     FLOOR_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     METADATA_REVISION_FIELD_NUMBER: _ClassVar[int]
@@ -319,6 +322,7 @@ class WriteRequest(_message.Message):
     atomic: bool
     barrier_seen: int
     epoch: int
+    exact_incarnation: bool
     floor: int
     incarnation: int
     metadata_revision: int
@@ -330,7 +334,7 @@ class WriteRequest(_message.Message):
     session: int
     shard: int
     tag: int
-    def __init__(self, tag: _Optional[int] = ..., shard: _Optional[int] = ..., epoch: _Optional[int] = ..., incarnation: _Optional[int] = ..., session: _Optional[int] = ..., sequence: _Optional[int] = ..., previous: _Optional[int] = ..., floor: _Optional[int] = ..., barrier_seen: _Optional[int] = ..., atomic: bool = ..., metadata_revision: _Optional[int] = ..., preconditions: _Optional[_Iterable[_Union[Precondition, _Mapping]]] = ..., mutations: _Optional[_Iterable[_Union[Mutation, _Mapping]]] = ..., route: bool = ...) -> None: ...
+    def __init__(self, tag: _Optional[int] = ..., shard: _Optional[int] = ..., epoch: _Optional[int] = ..., incarnation: _Optional[int] = ..., session: _Optional[int] = ..., sequence: _Optional[int] = ..., previous: _Optional[int] = ..., floor: _Optional[int] = ..., barrier_seen: _Optional[int] = ..., atomic: bool = ..., metadata_revision: _Optional[int] = ..., preconditions: _Optional[_Iterable[_Union[Precondition, _Mapping]]] = ..., mutations: _Optional[_Iterable[_Union[Mutation, _Mapping]]] = ..., route: bool = ..., exact_incarnation: bool = ...) -> None: ...
 
 class WriteResult(_message.Message):
     __slots__ = ["error", "replayed", "tag", "token"]
