@@ -10,6 +10,7 @@ import (
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster/internal/backup"
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/nonkeyed"
 	"github.com/keelstate/keelstate/snapshot"
 )
 
@@ -51,6 +52,9 @@ type RollbackInfo struct {
 	// Lacked, of a plan, are participants that would be given nothing back though the
 	// checkpoint may hold their writes: such a rollback has to be forced.
 	Lacked []meta.LackedPosition
+	// Keyspaces, of a plan, lose whatever was written to them since the checkpoint.
+	// NonKeyed are the broadcast maps and operator lists that differ from it.
+	Keyspaces, NonKeyed []string
 
 	revision base.Revision
 	here     int64 // bytes, of all shards
@@ -115,11 +119,32 @@ func (n *Node) PlanRollback(ctx context.Context, number uint64) (*RollbackInfo, 
 		return nil, fmt.Errorf("planning a rollback: %w", err)
 	}
 	info := &RollbackInfo{Checkpoint: number, Incarnation: v.Cluster().Incarnation + 1, Lacked: v.LackedPositions(number)}
+	if info.Keyspaces, info.NonKeyed, err = n.rolledBackStates(ctx, v, v.Checkpoint(number)); err != nil {
+		return nil, fmt.Errorf("planning a rollback: %w", err)
+	}
 	for _, rec := range v.Shards() {
 		bytes := v.RollbackBytes(number, rec)
 		info.Shards = append(info.Shards, n.rollbackShard(rec, &meta.RollbackShard{Bytes: bytes, State: meta.RollbackShardServing}))
 	}
 	return info, nil
+}
+
+// rolledBackStates names what a rollback changes. Any keyspace may be written until the
+// shards are fenced, so it names them all.
+func (n *Node) rolledBackStates(ctx context.Context, v *meta.View, k *meta.Checkpoint) (keyspaces, nonKeyed []string, err error) {
+	for _, d := range v.States() {
+		keyspaces = append(keyspaces, d.Keyspace)
+	}
+	slices.Sort(keyspaces)
+	c, _, err := snapshot.ReadCheckpoint(ctx, n.opts.Objects, backup.CheckpointKey(v, k), k.MetadataSHA256)
+	if err != nil {
+		return nil, nil, err
+	}
+	content, err := nonkeyed.ParseSections(c.Broadcast, c.Operator)
+	if err != nil {
+		return nil, nil, err
+	}
+	return slices.Compact(keyspaces), content.Differing(v), nil
 }
 
 // RollbackRequest is what a rollback is asked to do.

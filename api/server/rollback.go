@@ -57,7 +57,8 @@ func (v *checkpointService) AbortRollback(ctx context.Context, _ *keelstatepb.Ab
 }
 
 func rollbackMessage(i *cluster.RollbackInfo) *keelstatepb.Rollback {
-	out := &keelstatepb.Rollback{Operation: i.Operation, Number: i.Checkpoint, Phase: i.Phase, Ended: i.Ended(), Error: i.Error, Incarnation: uint64(i.Incarnation)}
+	out := &keelstatepb.Rollback{Operation: i.Operation, Number: i.Checkpoint, Phase: i.Phase, Ended: i.Ended(), Error: i.Error, Incarnation: uint64(i.Incarnation),
+		Keyspaces: i.Keyspaces, NonKeyedStates: i.NonKeyed}
 	names := func(nodes []base.NodeID) (out []string) {
 		for _, n := range nodes {
 			out = append(out, string(n))

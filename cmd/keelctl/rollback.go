@@ -29,7 +29,8 @@ is gone; declared states, nodes and checkpoints stay. First replicas fetch what 
 shards had, beside what they serve. Then all shards stop their writes, go back, and
 open together in a new incarnation: sessions, tokens and requests of the old one are
 refused as rolled back. Reads continue until a shard goes back. A new cluster begins with a
-checkpoint by keelctl cluster init --restore.
+checkpoint by keelctl cluster init --restore. --dry-run names the keyspaces, broadcast
+states and operator lists that go back.
 
 A checkpoint that may hold writes of a registered participant and has no position of it
 is refused: that job could not resume. --dry-run shows it, --force goes back nevertheless.
@@ -103,7 +104,9 @@ func (a *app) planRollback(ctx context.Context, req *keelstatepb.RollBackRequest
 	if n := len(plan.GetLacked()); n > 0 && !req.GetForce() {
 		a.prose("%d participants have no position in checkpoint %d, which may hold their writes: without --force it is refused", n, plan.GetNumber())
 	}
-	return a.printOne("RollbackPlan", rollbackRecord(plan))
+	return a.printOne("RollbackPlan", append(rollbackRecord(plan), record{
+		{Name: "keyspaces", Value: append([]string{}, plan.GetKeyspaces()...)},
+		{Name: "nonKeyedStates", Value: append([]string{}, plan.GetNonKeyedStates()...)}}...))
 }
 
 func (a *app) abortRollback(ctx context.Context) error {

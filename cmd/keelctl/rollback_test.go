@@ -4,12 +4,34 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 
 	keel "github.com/keelstate/keelstate/client"
 	"github.com/keelstate/keelstate/client/keeltest/cluster"
 )
+
+func TestRollbackPlanNamesWhatItChanges(t *testing.T) {
+	on := cluster.New(t, cluster.Options{Nodes: 1, Shards: 1}).Endpoints()[0]
+	var stdout string
+	for _, line := range []string{
+		"state declare orders a --kind value", "state declare orders b --kind value",
+		"broadcast put same --key k v", "broadcast put changed --key k v", "broadcast put dropped --key k v",
+		"checkpoint create",
+		"state declare later a --kind value", "broadcast put changed --key k w", "broadcast drop dropped --yes", "opstate declare added --parallelism 1",
+		"checkpoint rollback 1 --dry-run -o json",
+	} {
+		code, out, stderr := keelctl(on, strings.Fields(line)...)
+		if stdout = out; code != exitDone {
+			t.Fatalf("%s: exit %d, %s", line, code, stderr)
+		}
+	}
+	var plan struct{ Keyspaces, NonKeyedStates []string }
+	if err := json.Unmarshal([]byte(stdout), &plan); err != nil || fmt.Sprint(plan) != "{[later orders] [added changed dropped]}" {
+		t.Errorf("%v, %s", err, stdout)
+	}
+}
 
 // A checkpoint that may hold what a job has written, and has no position of it, is
 // gone back to only by force; a dry run says whom that is about.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/keelstate/keelstate/broadcast"
@@ -42,6 +43,29 @@ type Content struct {
 
 // Empty reports whether the checkpoint has no non-keyed state.
 func (c *Content) Empty() bool { return len(c.rows) == 0 }
+
+// Differing returns the sorted names of the states that are not in the view as they are
+// in the checkpoint, those that only one of them has included.
+func (c *Content) Differing(v *meta.View) (names []string) {
+	then := make(map[string][]byte, len(c.rows))
+	for _, row := range c.rows {
+		then[row.Key] = row.Value
+	}
+	differs := func(key string) { names = append(names, strings.SplitN(key, "/", 3)[1]) }
+	live := liveSpace(v).data()
+	v.Snapshot().Scan(live, "", func(key string, e *broadcast.Entry) bool {
+		if key = key[len(live):]; !bytes.Equal(then[key], e.Value) {
+			differs(key)
+		}
+		delete(then, key)
+		return true
+	})
+	for key := range then {
+		differs(key)
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
 
 // ParseSections is the inverse of Sections.
 func ParseSections(broadcastMaps, operatorLists []byte) (*Content, error) {
