@@ -215,3 +215,8 @@ func (p *rollingParticipant) Ack(ctx context.Context, number uint64, position []
 func (p *rollingParticipant) Done(ctx context.Context, number uint64) error {
 	return rollingFailure(p.Participant.Done(ctx, number))
 }
+
+// Close unregisters the participant.
+func (p *rollingParticipant) Close(ctx context.Context) error {
+	return rollingFailure(p.Participant.Close(ctx))
+}

@@ -115,6 +115,14 @@ func (w *rollbackRun) once(ctx context.Context, n int) error {
 	if err != nil {
 		return err
 	}
+	if err := a.count(ctx, in); err != nil {
+		return err
+	}
+	return a.finish(ctx)
+}
+
+// count runs the attempt until a complete checkpoint has all rows.
+func (a *attempt) count(ctx context.Context, in *Reader) error {
 	ctx, fail := context.WithCancelCause(ctx)
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -122,6 +130,19 @@ func (w *rollbackRun) once(ctx context.Context, n int) error {
 	wg.Go(func() { a.watch(ctx, fail) })
 	wg.Go(func() { a.take(ctx, fail) })
 	return a.run(ctx, fail, in)
+}
+
+// finish moves the position into the state and unregisters the participant (FJ11).
+func (a *attempt) finish(ctx context.Context) error {
+	finished := a.now
+	finished.Finished = Place{Keyspace: a.w.Keyspace, Source: a.w.SourceID, Line: max(a.line, a.from)}
+	if err := a.session.Take(ctx, &a.now, finished); err != nil {
+		return beginAgain(err)
+	}
+	if p, ok := a.participant.(leaver); ok {
+		return p.Close(ctx)
+	}
+	return nil
 }
 
 // begin finds out where the attempt begins. What another attempt has begun is taken
@@ -139,6 +160,12 @@ func (w *rollbackRun) begin(ctx context.Context, s Session, n int) (*attempt, er
 		barriers: make(chan barrier), asks: make(chan struct{}, 1), completed: make(chan int64, 1)}
 	if taken {
 		a.old = &turn
+	}
+	finished := turn.Finished != Place{}
+	if finished { // before registering, so that a refused run holds up no rollback
+		if err := w.sameSource(turn.Finished, "of the finished run"); err != nil {
+			return nil, err
+		}
 	}
 	if w.registered { // else the one that is registered is whoever this run takes over from
 		replaced, err := s.Replaced(ctx)
@@ -159,6 +186,11 @@ func (w *rollbackRun) begin(ctx context.Context, s Session, n int) (*attempt, er
 		if _, err := w.place(last); err != nil {
 			return nil, err
 		}
+	}
+	if finished {
+		a.from, a.line = turn.Finished.Line, turn.Finished.Line
+		w.note(fmt.Sprintf("going on behind line %d, where an earlier run finished", a.from))
+		return a, nil
 	}
 	if taken && turn.Incarnation == incarnation && turn.Begun {
 		if last == nil {

@@ -38,4 +38,6 @@
 //	     another incarnation.
 //	FJ9  There is a checkpoint with the position before the first row is written.
 //	FJ10 A run that was replaced stops; it never takes the turn back.
+//	FJ11 A run that has finished keeps its position in the turn, and unregisters. Later
+//	     checkpoints then need no position of it, so other jobs can roll back to them.
 package job

@@ -56,6 +56,11 @@ type Participant interface {
 	Done(ctx context.Context, number uint64) error
 }
 
+// leaver is a Participant that can unregister.
+type leaver interface {
+	Close(ctx context.Context) error
+}
+
 // Given is what a checkpoint was given.
 type Given struct {
 	Checkpoint uint64
@@ -68,6 +73,9 @@ type Turn struct {
 	// Attempt names the attempt, Begun says that it may have counted rows.
 	Attempt string `json:"attempt"`
 	Begun   bool   `json:"begun,omitempty"`
+	// Finished is set once the attempt has counted all its rows: the state holds those up
+	// to this place, and nothing else (FJ11).
+	Finished Place `json:"finished,omitzero"`
 }
 
 // Place is a position in the source: everything up to a line is counted.
@@ -95,10 +103,14 @@ func (o *Options) place(g *Given) (Place, error) {
 		return p, fmt.Errorf("the position in checkpoint %d is one of keyspace %s, this job counts into %s: give each keyspace another --participant",
 			g.Checkpoint, p.Keyspace, o.Keyspace)
 	}
+	return p, o.sameSource(p, "of checkpoint "+fmt.Sprint(g.Checkpoint))
+}
+
+func (o *Options) sameSource(p Place, where string) error {
 	if p.Source != o.SourceID && (p.Source == "" || p.Source != o.formerSource) {
-		return p, &OtherInput{Origin: "of checkpoint " + fmt.Sprint(g.Checkpoint), Ours: o.SourceID, Theirs: p.Source}
+		return &OtherInput{Origin: where, Ours: o.SourceID, Theirs: p.Source}
 	}
-	return p, nil
+	return nil
 }
 
 // Replaced says that another run of the job has taken over.
