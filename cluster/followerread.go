@@ -20,14 +20,19 @@ type Consistency struct {
 	AtLeast raftfsm.Token
 }
 
+// checkToken refuses a token whose write may be undone. A read at the leader cannot show it either.
+func (route Route) checkToken() error {
+	if t := route.Consistency.AtLeast; t.Group != 0 && t.Incarnation != route.Incarnation {
+		return &base.Error{Cause: base.ErrPrecondition, Field: "at_least", Ordinal: -1, Hint: fmt.Sprintf(
+			"the token is of incarnation %d and the read of %d, so a rollback lies between them; read without the token", t.Incarnation, route.Incarnation)}
+	}
+	return nil
+}
+
 // replicaView is view for a read that any replica may answer.
 func (r *replica) replicaView(ctx context.Context, route Route) (*raftfsm.ReadView, error) {
 	c, h := route.Consistency, r.machine.Header()
 	t := c.AtLeast
-	if t.Group != 0 && t.Incarnation != route.Incarnation {
-		return nil, &base.Error{Cause: base.ErrPrecondition, Field: "at_least", Ordinal: -1, Hint: fmt.Sprintf(
-			"the token is of incarnation %d and the read of %d, so a rollback lies between them; read without the token", t.Incarnation, route.Incarnation)}
-	}
 	// A linearizable read satisfies every token, also that of a split or merged shard.
 	current := h.M != 0 && h.Epoch >= route.Epoch && h.Incarnation >= route.Incarnation
 	if !current {

@@ -20,6 +20,9 @@ func (r *replica) view(ctx context.Context, route Route) (*raftfsm.ReadView, err
 	if err := r.healthy(); err != nil {
 		return nil, err
 	}
+	if err := route.checkToken(); err != nil {
+		return nil, err
+	}
 	if route.Consistency.AnyReplica {
 		return r.replicaView(ctx, route)
 	}
@@ -256,7 +259,11 @@ func (r *replica) openScan(ctx context.Context, req *ScanRequest) (*Scan, error)
 			return nil, err
 		}
 		s.key = &q
-		expiry.observe(v) // a scan of the whole state refreshes nothing
+		if req.Peek {
+			v.HideExpired()
+		} else {
+			expiry.observe(v) // a scan of the whole state refreshes nothing
+		}
 	}
 	if s.query.Range.Hi == 0 {
 		s.query.Range = v.Range

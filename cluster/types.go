@@ -51,6 +51,8 @@ type ScanRequest struct {
 	// that key and namespace, and Query is not looked at. Its Group is left
 	// empty; it is computed from the key.
 	Key *state.Query
+	// Peek shows no expired value and refreshes no TTL.
+	Peek bool
 }
 
 // NodeInfo is a node of the cluster.

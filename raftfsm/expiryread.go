@@ -25,6 +25,10 @@ func (v *ReadView) Observe(met func(id engine.FamilyID, key []byte, timestamp ui
 	v.observed.Met = met
 }
 
+// HideExpired makes Read and ReadMany show what a write would find, also in a state that
+// returns expired values.
+func (v *ReadView) HideExpired() { v.observed = v.without((*state.Declaration).Horizon) }
+
 // visible is the view as a read of state d sees it.
 func (v *ReadView) visible(d *state.Declaration) engine.Reader {
 	if !d.TTL.Used() {

@@ -310,6 +310,7 @@ func scanRequest(r *keelstatepb.ScanRequest, quota *quota) (*cluster.ScanRequest
 		req.Key = &state.Query{Kind: state.QueryPage, Key: present(r.GetKey()), Namespace: namespace(r.GetNamespace()),
 			Cursor: r.GetCursor(), Limit: limit, PageBytes: clampInt(r.GetPageBytes()), KeysOnly: r.GetKeysOnly()}
 		setID(&req.Key.State, r.GetState())
+		req.Peek = r.GetPeek()
 		return req, nil
 	}
 	req.Query = state.ScanQuery{Filter: r.GetFilterNamespace(), KeysOnly: r.GetKeysOnly(), Cursor: r.GetCursor(),
