@@ -2,6 +2,7 @@ package keel
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/keelstate/keelstate/api/keelstatepb"
 )
@@ -120,25 +121,39 @@ func (b *BroadcastReader[K, V]) Contains(ctx context.Context, key K, opts ...Rea
 // Entries returns the whole map at one revision, in the byte order of the encoded keys.
 // An entry's Version is the revision number of its last write.
 func (b *BroadcastReader[K, V]) Entries(ctx context.Context, opts ...ReadOption) ([]Entry[K, V], Revision, error) {
-	var whole *keelstatepb.BroadcastPage
-	_, err := b.client.readNonKeyed(ctx, b.state.GetName(), func(ctx context.Context, api keelstatepb.NonKeyedClient) (*keelstatepb.NonKeyedPosition, error) {
+	whole, err := b.copy(ctx, opts)
+	if err != nil {
+		return nil, Revision{}, err
+	}
+	u, err := b.update(whole)
+	if err != nil {
+		return nil, Revision{}, err
+	}
+	return u.Entries, u.Revision, nil
+}
+
+func (b *BroadcastReader[K, V]) copy(ctx context.Context, opts []ReadOption) (whole *keelstatepb.BroadcastPage, err error) {
+	_, err = b.client.readNonKeyed(ctx, b.state.GetName(), func(ctx context.Context, api keelstatepb.NonKeyedClient) (*keelstatepb.NonKeyedPosition, error) {
 		stream, err := api.Watch(ctx, &keelstatepb.WatchBroadcastRequest{State: b.state, Freshness: b.client.freshness(opts), CopyOnly: true})
 		if err == nil {
 			whole, err = joinPages(stream.Recv)
 		}
 		return whole.GetPosition(), err
 	})
-	if err != nil {
-		return nil, Revision{}, err
-	}
-	u, err := b.update(whole)
-	return u.Entries, u.Revision, err
+	return whole, err
 }
 
+// decode names the entry in its error.
 func (b *BroadcastReader[K, V]) decode(m *keelstatepb.BroadcastEntry) (e Entry[K, V], err error) {
 	e.Null, e.Version = m.GetNull(), m.GetRevision()
-	if e.Key, err = decodeValue(b.keys, m.GetKey()); err == nil && !m.GetNull() && !m.GetRemoved() {
-		e.Value, err = decodeValue(b.values, m.GetValue())
+	var key any = m.GetKey()
+	if e.Key, err = b.keys.Decode(m.GetKey()); err == nil && !m.GetNull() && !m.GetRemoved() {
+		key = e.Key
+		e.Value, err = b.values.Decode(m.GetValue())
 	}
-	return e, err
+	if err != nil {
+		return Entry[K, V]{Key: e.Key, Version: e.Version}, newError(ErrCorrupt, OutcomeNotApplied, fmt.Sprintf(
+			"entry %.100q of broadcast state %q does not fit the codec: %v; correct or remove it", fmt.Sprint(key), b.state.GetName(), err))
+	}
+	return e, nil
 }

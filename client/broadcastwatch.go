@@ -1,6 +1,7 @@
 package keel
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"iter"
@@ -29,13 +30,18 @@ type BroadcastUpdate[K, V any] struct {
 
 // Watch yields every write after a revision, in order and without gaps. With the zero
 // Revision it starts with a full copy. It moves to another node when its own fails or
-// is cut off, and runs until ctx ends; an error is the last thing yielded. A revision
-// from before a rollback or from another cluster is refused.
+// is cut off, and runs until ctx ends. A revision from before a rollback or from another
+// cluster is refused.
+//
+// If an entry does not fit the codec, its update comes with an ErrCorrupt that names it,
+// the entry is among Removed, and the loop may continue. Any other error comes last.
 func (b *BroadcastReader[K, V]) Watch(ctx context.Context, after Revision) iter.Seq2[BroadcastUpdate[K, V], error] {
 	return func(yield func(BroadcastUpdate[K, V], error) bool) {
-		err := b.watch(ctx, after, false, func(u BroadcastUpdate[K, V]) bool {
-			onlyProgress := !u.Full && len(u.Entries)+len(u.Removed) == 0
-			return onlyProgress || yield(u, nil)
+		err := b.watch(ctx, after, false, func(page *keelstatepb.BroadcastPage, cause error) bool {
+			u, err := b.update(page)
+			u.Cause = cause
+			onlyProgress := !u.Full && len(page.GetEntries()) == 0
+			return onlyProgress || yield(u, err)
 		})
 		if err != nil {
 			yield(BroadcastUpdate[K, V]{}, err)
@@ -44,7 +50,7 @@ func (b *BroadcastReader[K, V]) Watch(ctx context.Context, after Revision) iter.
 }
 
 // watch calls deliver, for reports of progress too, until that returns false.
-func (b *BroadcastReader[K, V]) watch(ctx context.Context, after Revision, accepted bool, deliver func(BroadcastUpdate[K, V]) bool) error {
+func (b *BroadcastReader[K, V]) watch(ctx context.Context, after Revision, accepted bool, deliver func(page *keelstatepb.BroadcastPage, cause error) bool) error {
 	if err := checkName("name", b.state.GetName(), maxNonKeyedName); err != nil {
 		return err
 	}
@@ -55,27 +61,25 @@ func (b *BroadcastReader[K, V]) watch(ctx context.Context, after Revision, accep
 		if err != nil {
 			return harmless(err)
 		}
-		u, err := b.update(page)
-		u.Cause, w.cause, w.after = w.cause, nil, u.Revision
-		if err != nil || !deliver(u) {
-			return err
+		if w.after = b.client.sawPosition(page.GetPosition()); !deliver(page, w.cause) {
+			return nil
 		}
+		w.cause = nil
 	}
 }
 
-func (b *BroadcastReader[K, V]) update(page *keelstatepb.BroadcastPage) (BroadcastUpdate[K, V], error) {
-	u := BroadcastUpdate[K, V]{Revision: b.client.sawPosition(page.GetPosition()), Full: page.GetFull()}
+// update decodes a page. The error is that of the first entry that does not fit the codecs.
+func (b *BroadcastReader[K, V]) update(page *keelstatepb.BroadcastPage) (u BroadcastUpdate[K, V], first error) {
+	u = BroadcastUpdate[K, V]{Revision: b.client.sawPosition(page.GetPosition()), Full: page.GetFull()}
 	for _, m := range page.GetEntries() {
-		switch e, err := b.decode(m); {
-		case err != nil:
-			return BroadcastUpdate[K, V]{}, err
-		case m.GetRemoved():
-			u.Removed = append(u.Removed, e.Key)
-		default:
+		e, err := b.decode(m)
+		if first = cmp.Or(first, err); err == nil && !m.GetRemoved() {
 			u.Entries = append(u.Entries, e)
+		} else if key, err := b.keys.Decode(m.GetKey()); err == nil {
+			u.Removed = append(u.Removed, key)
 		}
 	}
-	return u, nil
+	return u, first
 }
 
 // joinPages receives all pages of one revision. A part of one is never delivered.

@@ -19,6 +19,8 @@ import (
 type Client struct {
 	// shunned holds, by node id, when a replica last failed to answer a read.
 	shunned sync.Map
+	// joinBuffers has as keys those in event time that may hold records.
+	joinBuffers sync.Map
 
 	opts      options
 	endpoints []string

@@ -85,14 +85,18 @@ func (d dynamic) Type() Type                       { return d.t }
 func (d dynamic) Encode(v any) ([]byte, error)     { return keygroup.Encode(d.t, v) }
 func (d dynamic) Decode(b []byte) (v any, e error) { return keygroup.Decode(d.t, b) }
 
-// JSON is the codec of a Go type by encoding/json, declared as json.
+// JSON is the codec of a Go type by encoding/json, declared as json. A struct in it whose
+// fields are all unexported would read back as zero, so such a type is ErrInvalid.
 func JSON[T any]() Codec[T] { return jsonCodec[T]{} }
 
 type jsonCodec[T any] struct{}
 
 func (jsonCodec[T]) Type() Type { return keygroup.JSON }
 
-func (jsonCodec[T]) Encode(v T) ([]byte, error) {
+func (c jsonCodec[T]) Encode(v T) ([]byte, error) {
+	if err := c.check(); err != nil {
+		return nil, err
+	}
 	b, err := json.Marshal(v)
 	if err != nil {
 		return nil, fmt.Errorf("encoding a %T as JSON: %w: %w", v, ErrInvalid, err)

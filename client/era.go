@@ -105,7 +105,8 @@ func (c *Client) enter(e *era, incarnation uint64) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.mu.over == nil && e.before(incarnation) { // with one session, it writes nothing more
-		c.era.CompareAndSwap(e, &era{})
+	// With one session, it writes nothing more.
+	if c.mu.over == nil && e.before(incarnation) && c.era.CompareAndSwap(e, &era{}) {
+		c.joinBuffers.Clear() // the caller may rewind its source and abandon them
 	}
 }

@@ -50,7 +50,8 @@ func (b *Batch) takeEventTime(ctx context.Context) {
 
 // AdvanceWatermark tells every shard that event time in the keyspace has reached t.
 // A watermark never goes back. It takes effect after the writes that this goroutine
-// started before. After an error some shards may have it; call it again.
+// started before, and after the records that the client's Joiners have taken; their
+// rows come with the next Flush. After an error some shards may have it; call it again.
 func (k *Keyspace) AdvanceWatermark(ctx context.Context, t time.Time) error {
 	if err := checkName("keyspace", k.name, maxStateNameBytes); err != nil {
 		return err
@@ -73,6 +74,9 @@ func (k *Keyspace) AdvanceWatermark(ctx context.Context, t time.Time) error {
 		return err
 	}
 	m := Mutation{pb: &keelstatepb.Mutation{State: newest, Op: keelstatepb.MutationOp_MUTATION_OP_WATERMARK}}.At(t)
+	if err := k.sendWaitingRecords(ctx); err != nil {
+		return err
+	}
 	// A watermark has no key to follow. It is idempotent, so it is sent again to all
 	// shards until one version of the shard map has taken it.
 	for {

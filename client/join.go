@@ -34,6 +34,9 @@ func DeclareJoin[L, R any](ctx context.Context, k *Keyspace, name string, kind J
 	if kind > FullJoin {
 		return nil, invalid("kind", "use InnerJoin, LeftJoin, RightJoin or FullJoin")
 	}
+	if err := checkCodecs(left, right); err != nil {
+		return nil, err
+	}
 	state, err := DeclareMap(ctx, k, name, Bytes, Bytes)
 	if err != nil {
 		return nil, err
@@ -47,7 +50,8 @@ func (j *Join[L, R]) In(namespace string) *Join[L, R] {
 	return &Join[L, R]{j.state.In(namespace), j.kind, j.left, j.right}
 }
 
-// Clear removes the records and undelivered rows of a key. It retracts nothing.
+// Clear removes the records and undelivered rows of a key. It retracts nothing. Flush the
+// Joiners first, or their waiting records are stored after it.
 func (j *Join[L, R]) Clear(ctx context.Context, key any) (Token, error) {
 	return j.state.Clear(ctx, key)
 }
@@ -80,7 +84,8 @@ func joinRecord[T any](state *Map[[]byte, []byte], key any, codec Codec[T], valu
 	return r
 }
 
-// Retraction returns the input that takes back one record with the same bytes.
+// Retraction returns the input that takes back one equal record, also one that was
+// stored before its type gained or lost a field.
 func (r JoinRecord) Retraction() JoinRecord {
 	r.retract = true
 	return r
@@ -91,6 +96,13 @@ func (r JoinRecord) At(t time.Time) JoinRecord {
 	timed := Mutation{cell: cell{err: r.err}, pb: &keelstatepb.Mutation{}}.At(t)
 	r.eventTimeMs, r.err = timed.pb.EventTimeMs, timed.err
 	return r
+}
+
+func (r JoinRecord) side() int {
+	if r.right {
+		return 1
+	}
+	return 0
 }
 
 func (r JoinRecord) toWire(kind JoinKind) *keelstatepb.JoinRecord {

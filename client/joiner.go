@@ -4,11 +4,9 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/keelstate/keelstate/api/keelstatepb"
@@ -41,38 +39,24 @@ func (e *JoinRefusedError) Error() string {
 func (e *JoinRefusedError) Unwrap() error { return e.Err }
 
 // Joiner batches records by key and delivers each row once. After any error, also one
-// from emit, it continues where it stopped. One goroutine uses it at a time.
+// from emit, it continues where it stopped. If you rewind your source after
+// ErrIncarnation, make a new one. One goroutine uses it at a time.
 type Joiner[L, R any] struct {
 	join    *Join[L, R]
 	options JoinOptions
 	emit    func(JoinRow[L, R]) error
 
-	keys           []*joinKey
+	buffer         *joinBuffer
 	byKey          map[joinKeyName]*joinKey
 	records, bytes int
 	due            time.Time
-	// width is how many keys are sent at once.
-	width int
+	// told is the last era whose end this Joiner has reported.
+	told *era
 }
 
 type joinKeyName struct {
 	key, namespace string
 	void           bool
-}
-
-// joinKey has the waiting records of one key.
-type joinKey struct {
-	joinCell
-	records []JoinRecord
-	limit   int // of records under one ticket
-	joinTicket
-}
-
-// joinTicket is the progress of the first n records of a key.
-type joinTicket struct {
-	ticket            []byte
-	n, page, row      int
-	joined, delivered bool
 }
 
 // Joiner returns a Joiner that calls emit from Add and Flush. Any number of them may
@@ -81,7 +65,8 @@ func (j *Join[L, R]) Joiner(o JoinOptions, emit func(JoinRow[L, R]) error) *Join
 	o.MaxRecords = min(cmp.Or(o.MaxRecords, 1000), joinfmt.MaxRecords)
 	o.MaxBytes = min(cmp.Or(o.MaxBytes, 1<<20), 4<<20)
 	o.MaxDelay = cmp.Or(o.MaxDelay, 10*time.Millisecond)
-	return &Joiner[L, R]{join: j, options: o, emit: emit, byKey: map[joinKeyName]*joinKey{}}
+	buffer := &joinBuffer{state: j.state, kind: j.kind, reencode: [2]reencoder{reencoderOf(j.left), reencoderOf(j.right)}, turn: make(chan struct{}, 1)}
+	return &Joiner[L, R]{join: j, options: o, emit: emit, buffer: buffer, byKey: map[joinKeyName]*joinKey{}}
 }
 
 // Add takes a record, after a Flush if the batch is full or due. On an error the record
@@ -106,6 +91,10 @@ func (j *Joiner[L, R]) Add(ctx context.Context, r JoinRecord) error {
 		}
 		j.due = time.Now().Add(j.options.MaxDelay)
 	}
+	if err := j.buffer.lock(ctx); err != nil {
+		return err
+	}
+	defer j.buffer.unlock()
 	name := joinKeyName{string(cl.key), string(cl.namespace.GetValue()), cl.namespace == nil}
 	k := j.byKey[name]
 	if k == nil {
@@ -114,19 +103,20 @@ func (j *Joiner[L, R]) Add(ctx context.Context, r JoinRecord) error {
 		if k.key, err = keygroup.Decode(cl.keyType, bytes.Clone(cl.key)); err != nil {
 			return invalid("key", err.Error())
 		}
-		j.byKey[name], j.keys = k, append(j.keys, k)
+		j.byKey[name], j.buffer.keys = k, append(j.buffer.keys, k)
 		j.bytes += len(cl.key) + len(cl.namespace.GetValue())
 	}
 	r.encoded = bytes.Clone(r.encoded) // the caller may reuse its buffer
 	k.records = append(k.records, r)
 	j.records, j.bytes = j.records+1, j.bytes+len(r.encoded)
+	j.buffer.holdWatermarks()
 	return nil
 }
 
 // Due fires when the oldest record has waited for MaxDelay; call Flush then. It is nil
 // while no record waits.
 func (j *Joiner[L, R]) Due() <-chan time.Time {
-	if len(j.keys) == 0 {
+	if len(j.byKey) == 0 {
 		return nil
 	}
 	return time.After(time.Until(j.due))
@@ -134,133 +124,131 @@ func (j *Joiner[L, R]) Due() <-chan time.Time {
 
 // Flush joins the waiting records and delivers their rows. Call it before a checkpoint
 // and at the end of the input.
-func (j *Joiner[L, R]) Flush(ctx context.Context) error {
-	// Add has given each record its event time. It takes no more until this has succeeded.
+func (j *Joiner[L, R]) Flush(ctx context.Context) (err error) {
 	ctx = context.WithValue(atLeader(ctx), eventTimeKey{}, nil)
-	j.due, j.width = time.Time{}, len(j.keys)
-	for {
-		if j.keys = slices.DeleteFunc(j.keys, func(k *joinKey) bool { return len(k.records) == 0 }); len(j.keys) == 0 {
-			j.records, j.bytes = 0, 0
-			clear(j.byKey)
-			return nil
+	j.due = time.Time{} // Add takes no more records until this has succeeded
+	during := j.join.state.client.era.Load()
+	for first, more := true, true; more && err == nil; first = false {
+		var round []*joinTicket
+		if round, more, err = j.nextRound(ctx, first); err == nil {
+			err = j.deliver(ctx, round)
 		}
-		round := j.keys[:min(j.width, len(j.keys))]
-		for _, step := range []func(context.Context, []*joinKey) error{j.send, j.deliver, j.acknowledge} {
-			if err := step(ctx, round); err != nil {
-				return err
-			}
+		if err == nil {
+			err = j.acknowledge(ctx, round)
 		}
 	}
-}
-
-func keysWhere(keys []*joinKey, keep func(*joinKey) bool) []*joinKey {
-	return slices.DeleteFunc(slices.Clone(keys), func(k *joinKey) bool { return !keep(k) })
-}
-
-// send may repeat a mutation whose outcome is unknown, because the ticket stays the same.
-func (j *Joiner[L, R]) send(ctx context.Context, keys []*joinKey) error {
-	keys = keysWhere(keys, func(k *joinKey) bool { return !k.joined })
-	b := j.join.state.client.Batch()
-	for _, k := range keys {
-		if k.ticket == nil {
-			k.ticket, k.n = make([]byte, joinfmt.TicketBytes), min(k.limit, len(k.records))
-			_, _ = rand.Read(k.ticket) // never fails
-		}
-		m := k.state.mutation(k.key, keelstatepb.MutationOp_MUTATION_OP_JOIN, nil)
-		m.pb.Value = k.ticket
-		for _, r := range k.records[:k.n] {
-			m.pb.Records, m.bytes = append(m.pb.Records, r.toWire(j.join.kind)), m.bytes+len(r.encoded)
-		}
-		b.Add(m)
-	}
-	result, err := b.Commit(ctx)
-	if len(result.Parts) == 0 || errors.Is(err, ErrIncarnation) {
-		return err
-	}
-	for _, part := range result.Parts {
-		if part.Err != nil {
-			if err := j.shrink(keys, part.Err); err != nil {
-				return err
-			}
-			continue
-		}
-		for _, i := range part.Ordinals {
-			keys[i].joined = true
-		}
-	}
-	return nil
-}
-
-// shrink makes the next request smaller, or returns an error if that cannot help.
-func (j *Joiner[L, R]) shrink(keys []*joinKey, e *Error) error {
-	if !errors.Is(e, ErrTooLarge) || e.Ordinal < 0 || e.Ordinal >= len(keys) {
-		return e
-	}
-	switch k := keys[e.Ordinal]; {
-	case strings.HasSuffix(e.Field, joinfmt.FieldEntry):
-		j.width = max(len(keys)/2, 1)
-	case k.n > 1:
-		k.limit, k.joinTicket = k.n/2, joinTicket{}
-	default:
-		refused := &JoinRefusedError{Key: k.key, Value: k.records[0].value, Err: e}
-		k.records, k.joinTicket = k.records[1:], joinTicket{}
-		return refused
-	}
-	return nil
-}
-
-func (j *Joiner[L, R]) deliver(ctx context.Context, keys []*joinKey) error {
-	for {
-		if keys = keysWhere(keys, func(k *joinKey) bool { return k.joined && !k.delivered }); len(keys) == 0 {
-			return nil
-		}
-		reads, pages := j.join.state.client.ReadBatch(), make([]*Future[[]byte], len(keys))
-		for i, k := range keys {
-			pages[i] = k.state.Queue(reads, k.key, joinfmt.PageKey(k.ticket, k.page))
-		}
-		if err := reads.Do(ctx); err != nil {
-			return err
-		}
-		for i, k := range keys {
-			if err := j.deliverPage(k, pages[i]); err != nil {
-				return err
-			}
-		}
-	}
-}
-
-func (j *Joiner[L, R]) deliverPage(k *joinKey, page *Future[[]byte]) error {
-	if page.err != nil {
-		return page.err
-	}
-	if !page.item.Found {
-		k.delivered = true
-		return newError(ErrNotFound, OutcomeUnknown, fmt.Sprintf(
-			"the rows of key %q were removed before they were delivered; do not clear or recover a join while a Joiner runs", fmt.Sprint(k.key)))
-	}
-	more, err := j.join.emitPage(k.joinCell, page.item.Value, &k.row, j.emit)
-	if err == nil {
-		k.page, k.row, k.delivered = k.page+1, 0, !more
+	if errors.Is(err, ErrIncarnation) && during != j.join.state.client.era.Load() {
+		j.told = during
 	}
 	return err
 }
 
-// acknowledge removes the delivered pages.
-func (j *Joiner[L, R]) acknowledge(ctx context.Context, keys []*joinKey) error {
-	keys = keysWhere(keys, func(k *joinKey) bool { return k.delivered })
-	b := j.join.state.client.Batch()
-	for _, k := range keys {
-		pages := make([][]byte, k.page)
-		for i := range pages {
-			pages[i] = joinfmt.PageKey(k.ticket, i)
+// nextRound sends what it must, and returns the oldest ticket of some keys.
+func (j *Joiner[L, R]) nextRound(ctx context.Context, first bool) (round []*joinTicket, more bool, err error) {
+	b := j.buffer
+	if err := b.lock(ctx); err != nil {
+		return nil, false, err
+	}
+	defer b.unlock()
+	if len(b.refused) > 0 {
+		err, b.refused = b.refused[0], b.refused[1:]
+		return nil, false, err
+	}
+	if b.keys = slices.DeleteFunc(b.keys, func(k *joinKey) bool { return len(k.records)+len(k.joined) == 0 }); len(b.keys) == 0 {
+		j.records, j.bytes = 0, 0
+		clear(j.byKey)
+		b.state.client.joinBuffers.Delete(b)
+		return nil, false, nil
+	}
+	if first {
+		b.width = len(b.keys)
+	}
+	keys := b.keys[:min(b.width, len(b.keys))]
+	if unsent := where(keys, func(k *joinKey) bool { return len(k.joined) == 0 }); len(unsent) > 0 {
+		if err := b.send(ctx, unsent); err != nil || len(b.refused) > 0 {
+			return nil, true, err
 		}
-		b.Add(k.state.RemoveOp(k.key, pages...))
+	}
+	for _, k := range keys {
+		if len(k.joined) > 0 {
+			round = append(round, k.joined[0])
+		}
+	}
+	return round, true, nil
+}
+
+func (j *Joiner[L, R]) deliver(ctx context.Context, round []*joinTicket) error {
+	for {
+		if round = where(round, func(t *joinTicket) bool { return !t.delivered }); len(round) == 0 {
+			return nil
+		}
+		reads, pages := j.join.state.client.ReadBatch(), make([]*Future[[]byte], len(round))
+		for i, t := range round {
+			pages[i] = t.of.state.Queue(reads, t.of.key, joinfmt.PageKey(t.ticket, t.page))
+		}
+		if err := reads.Do(ctx); err != nil {
+			return err
+		}
+		for i, t := range round {
+			if err := j.deliverPage(t, pages[i]); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+func (j *Joiner[L, R]) deliverPage(t *joinTicket, page *Future[[]byte]) error {
+	if page.err != nil {
+		return page.err
+	}
+	if !page.item.Found {
+		t.delivered = true
+		return j.lostRows(t, page.item.Token.Incarnation)
+	}
+	more, err := j.join.emitPage(t.of.joinCell, page.item.Value, &t.row, j.emit)
+	if err == nil {
+		t.page, t.row, t.delivered = t.page+1, 0, !more
+	}
+	return err
+}
+
+// lostRows explains why a read in an incarnation found no rows under a ticket.
+func (j *Joiner[L, R]) lostRows(t *joinTicket, incarnation uint64) error {
+	switch {
+	case incarnation == t.incarnation:
+		return newError(ErrNotFound, OutcomeUnknown, fmt.Sprintf(
+			"the rows of key %q were removed before they were delivered; do not clear or recover a join while a Joiner runs", fmt.Sprint(t.of.key)))
+	case j.told == t.era:
+		return nil
+	}
+	err := undoneError(incarnation)
+	j.told = t.era
+	j.join.state.client.report(t.era, err)
+	return err
+}
+
+// acknowledge removes the delivered pages.
+func (j *Joiner[L, R]) acknowledge(ctx context.Context, round []*joinTicket) error {
+	if len(round) == 0 {
+		return nil
+	}
+	b := j.join.state.client.Batch()
+	for _, t := range round {
+		pages := make([][]byte, t.page)
+		for i := range pages {
+			pages[i] = joinfmt.PageKey(t.ticket, i)
+		}
+		b.Add(t.of.state.RemoveOp(t.of.key, pages...))
 	}
 	if _, err := b.Commit(ctx); err != nil {
 		return err
 	}
-	for _, k := range keys {
-		k.records, k.joinTicket = k.records[k.n:], joinTicket{}
+	if err := j.buffer.lock(ctx); err != nil {
+		return err
+	}
+	defer j.buffer.unlock()
+	for _, t := range round {
+		t.of.joined = t.of.joined[1:]
 	}
 	return nil
 }

@@ -167,19 +167,24 @@ type NonKeyedState struct {
 	Entries, Bytes int
 }
 
-// NonKeyedStates describes the broadcast maps and operator lists of a name, or all
-// for an empty one.
-func (c *Client) NonKeyedStates(ctx context.Context, name string, opts ...ReadOption) ([]NonKeyedState, error) {
+func (c *Client) listNonKeyed(ctx context.Context, name string, opts []ReadOption) ([]*keelstatepb.NonKeyedInfo, error) {
 	var got *keelstatepb.ListNonKeyedResponse
 	_, err := c.readNonKeyed(ctx, name, func(ctx context.Context, api keelstatepb.NonKeyedClient) (_ *keelstatepb.NonKeyedPosition, err error) {
 		got, err = api.List(ctx, &keelstatepb.ListNonKeyedRequest{Name: name, Freshness: c.freshness(opts)})
 		return got.GetPosition(), err
 	})
+	return got.GetStates(), err
+}
+
+// NonKeyedStates describes the broadcast maps and operator lists of a name, or all
+// for an empty one.
+func (c *Client) NonKeyedStates(ctx context.Context, name string, opts ...ReadOption) ([]NonKeyedState, error) {
+	states, err := c.listNonKeyed(ctx, name, opts)
 	if err != nil {
 		return nil, err
 	}
 	var out []NonKeyedState
-	for _, i := range got.GetStates() {
+	for _, i := range states {
 		s := NonKeyedState{Name: i.GetState().GetName(), Parallelism: int(i.GetParallelism()), Entries: int(i.GetEntries()), Bytes: int(i.GetBytes())}
 		if s.ValueType, err = ParseType(i.GetState().GetValueType()); err != nil {
 			return nil, err

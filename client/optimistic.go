@@ -24,7 +24,8 @@ func updateAccumulators[T any](ctx context.Context, turns *keyTurns, key any, ce
 	if cl.err != nil {
 		return Token{}, cl.err
 	}
-	ctx, cancel := c.bounded(ctx)
+	// A stale read could show nothing to write, and no condition would check that.
+	ctx, cancel := c.bounded(atLeader(ctx))
 	defer cancel()
 	release, err := turns.take(ctx, string(cl.key))
 	if err != nil {

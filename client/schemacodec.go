@@ -23,10 +23,13 @@ func SchemaOf[T any](codec Codec[T]) (string, error) { return schemaOf(codec) }
 func schemaOf(codec any) (string, error) {
 	c, ok := codec.(schemaCodec)
 	if !ok {
-		return "", nil
+		return "", checkCodecs(codec)
 	}
 	text, err := c.schema()
-	return text, schemaError(err)
+	if err != nil {
+		return "", schemaError(err)
+	}
+	return text, checkCodecs(codec)
 }
 
 func schemaError(err error) error {

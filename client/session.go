@@ -112,6 +112,9 @@ func (c *Client) incarnationAt(ctx context.Context, revision uint64) (incarnatio
 	err = c.Call(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		t, err := keelstatepb.NewClusterClient(conn).GetTopology(ctx, &keelstatepb.GetTopologyRequest{MinRevision: revision})
 		incarnation = t.GetIncarnation()
+		if known := c.topo.Load(); err == nil && known != nil && known.incarnation < incarnation {
+			return c.learn(t) // so that reads accept the session's tokens
+		}
 		return err
 	})
 	return incarnation, err

@@ -41,7 +41,7 @@ func (v *nonKeyedService) Write(ctx context.Context, r *keelstatepb.NonKeyedWrit
 		return nil, badEnum("op", int32(r.GetOp()))
 	}
 	w := &nonkeyed.Write{Session: base.SessionID(r.GetSession()), Sequence: r.GetSequence(), State: nonKeyedState(r.GetState()), Op: op,
-		Parallelism: r.GetParallelism(), Subtask: r.GetSubtask(), Elements: r.GetElements()}
+		Parallelism: r.GetParallelism(), Subtask: r.GetSubtask(), Elements: r.GetElements(), Generation: r.Generation}
 	for _, e := range r.GetEntries() {
 		w.Entries = append(w.Entries, nonkeyed.Entry{Key: e.GetKey(), Value: e.GetValue(), Null: e.GetNull(), Removed: e.GetRemoved()})
 	}
@@ -108,7 +108,7 @@ func (v *nonKeyedService) GetElements(ctx context.Context, r *keelstatepb.GetOpe
 		subtask = nil
 	}
 	out := &keelstatepb.GetOperatorElementsResponse{Position: at}
-	if out.Elements, err = nonkeyed.Elements(view, nonKeyedState(r.GetState()), r.GetParallelism(), subtask); err != nil {
+	if out.Elements, err = nonkeyed.Elements(view, nonKeyedState(r.GetState()), r.GetParallelism(), subtask, r.Generation); err != nil {
 		return nil, err
 	}
 	return out, v.awaitRoom(ctx, out)
@@ -127,10 +127,13 @@ func (v *nonKeyedService) List(ctx context.Context, r *keelstatepb.ListNonKeyedR
 	out := &keelstatepb.ListNonKeyedResponse{Position: at}
 	for _, i := range infos {
 		state := &keelstatepb.NonKeyedState{Name: i.Name, Kind: string(i.Kind), ValueType: i.ValueType.String()}
+		info := &keelstatepb.NonKeyedInfo{State: state, Entries: uint64(i.Entries), Bytes: uint64(i.Bytes), Parallelism: i.Parallelism}
 		if i.Kind == nonkeyed.Broadcast {
 			state.KeyType = i.KeyType.String()
+		} else {
+			info.Generation = &i.Generation
 		}
-		out.States = append(out.States, &keelstatepb.NonKeyedInfo{State: state, Entries: uint64(i.Entries), Bytes: uint64(i.Bytes), Parallelism: i.Parallelism})
+		out.States = append(out.States, info)
 	}
 	return out, v.awaitRoom(ctx, out)
 }

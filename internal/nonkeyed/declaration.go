@@ -95,8 +95,9 @@ type Info struct {
 	Entries int
 	// Bytes is what the state takes of MaxTotalBytes.
 	Bytes int
-	// Parallelism is that of an operator list.
+	// Parallelism and Generation are those of an operator list.
 	Parallelism uint32
+	Generation  uint64
 }
 
 // States describes all states, broadcast maps first; or, given a name, those of it.
@@ -125,7 +126,7 @@ func States(v *meta.View, name string) ([]Info, error) {
 		default:
 			var l list
 			l, err = decode[list](e.Value)
-			out[last].Entries, out[last].Parallelism = len(l.all()), l.Parallelism
+			out[last].Entries, out[last].Parallelism, out[last].Generation = len(l.all()), l.Parallelism, l.Generation
 		}
 		out[len(out)-1].Bytes += rowBytes(key, e.Value)
 		return err == nil

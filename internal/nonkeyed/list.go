@@ -1,6 +1,7 @@
 package nonkeyed
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -12,6 +13,9 @@ import (
 // is one atomic write.
 type list struct {
 	Parallelism uint32 `json:"parallelism"`
+	// Generation tells one distribution from all others of the name, also from those that
+	// a drop or a rollback has removed. It is 0 before cluster version 4.
+	Generation uint64 `json:"generation,omitempty"`
 	// Shared is what a union list gave to every subtask at its last redistribution.
 	Shared [][]byte        `json:"shared,omitempty"`
 	Parts  map[uint32]part `json:"parts,omitempty"`
@@ -118,16 +122,30 @@ func (l *list) admit(name string, parallelism, subtask uint32) error {
 	return nil
 }
 
-func (w *Write) planList(c *change, key string) error {
+// admitGeneration refuses a handle of another distribution. nil stands for any.
+func (l *list) admitGeneration(name string, generation *uint64) error {
+	if generation == nil || l.Parallelism == 0 || *generation == l.Generation {
+		return nil
+	}
+	return refusal(base.ErrConflict, "parallelism", "%q was redistributed since this handle was made, and has parallelism %d; "+
+		"stop this subtask, or open the list again and read its elements", name, l.Parallelism)
+}
+
+func (w *Write) planList(v *meta.View, c *change, key string) error {
 	l, _, err := load[list](c.snap, key)
 	if err != nil {
 		return err
 	}
 	if w.Op == OpRedistribute {
-		c.put(key, encode(l.redistributed(w.State.Kind, w.Parallelism)))
+		next := l.redistributed(w.State.Kind, w.Parallelism)
+		if w.Parallelism != l.Parallelism && v.Version() >= meta.Version4 {
+			// Revisions never repeat, but a restored list has one of another cluster.
+			next.Generation = max(uint64(v.Revision()), l.Generation+1)
+		}
+		c.put(key, encode(next))
 		return nil
 	}
-	if err := l.admit(w.State.Name, w.Parallelism, w.Subtask); err != nil {
+	if err := cmp.Or(l.admit(w.State.Name, w.Parallelism, w.Subtask), l.admitGeneration(w.State.Name, w.Generation)); err != nil {
 		return err
 	}
 	p := l.Parts[w.Subtask]
@@ -146,8 +164,16 @@ func (w *Write) planList(c *change, key string) error {
 	return nil
 }
 
+func (w *Write) admitDrop(c *change, key string) error {
+	if w.State.Kind == Broadcast || w.Generation == nil {
+		return nil
+	}
+	l, _, err := load[list](c.snap, key)
+	return cmp.Or(err, l.admitGeneration(w.State.Name, w.Generation))
+}
+
 // Elements returns the list of one subtask, or with a nil subtask those of all.
-func Elements(v *meta.View, d Declaration, parallelism uint32, subtask *uint32) ([][]byte, error) {
+func Elements(v *meta.View, d Declaration, parallelism uint32, subtask *uint32, generation *uint64) ([][]byte, error) {
 	if d.Kind == Broadcast {
 		return nil, refusal(base.ErrWrongKind, "kind", "only an operator list has elements")
 	}
@@ -162,7 +188,7 @@ func Elements(v *meta.View, d Declaration, parallelism uint32, subtask *uint32) 
 	if subtask == nil {
 		return l.all(), l.admit(d.Name, l.Parallelism, 0)
 	}
-	if err := l.admit(d.Name, parallelism, *subtask); err != nil {
+	if err := cmp.Or(l.admit(d.Name, parallelism, *subtask), l.admitGeneration(d.Name, generation)); err != nil {
 		return nil, err
 	}
 	return l.of(*subtask), nil

@@ -263,7 +263,7 @@ func TestRedistribution(t *testing.T) {
 		}
 		var lists []string
 		for subtask := range parallelism {
-			elements, err := Elements(w.view(), d, parallelism, &subtask)
+			elements, err := Elements(w.view(), d, parallelism, &subtask, nil)
 			w.check(err)
 			lists = append(lists, string(bytes.Join(elements, nil)))
 		}

@@ -61,6 +61,8 @@ type Write struct {
 	Parallelism uint32   `json:"parallelism,omitempty"`
 	Subtask     uint32   `json:"subtask,omitempty"`
 	Elements    [][]byte `json:"elements,omitempty"`
+	// Generation, if set, must be the list's, except for OpRedistribute.
+	Generation *uint64 `json:"generation,omitempty"`
 }
 
 // Validate checks all that does not depend on the cluster's state.
@@ -220,13 +222,13 @@ func (w *Write) plan(v *meta.View, c *change) error {
 		return err
 	case w.Op == OpDrop:
 		c.clear(prefix)
-		return nil
+		return w.admitDrop(c, prefix+contentSuffix)
 	case !declared && w.Adds():
 		c.put(prefix+declarationSuffix, encode(w.State))
 	}
 	content := prefix + contentSuffix
 	if w.State.Kind != Broadcast {
-		return w.planList(c, content)
+		return w.planList(v, c, content)
 	}
 	if w.Op == OpReplace {
 		c.clear(content)

@@ -241,7 +241,10 @@ func TestTTLIsChangedDuringSplitsAndMerges(t *testing.T) {
 	for _, req := range []node.RescaleRequest{{Kind: meta.OperationSplit, Shard: 1}, {Kind: meta.OperationMerge, Shard: 1, Other: 2}} {
 		before := len(r.shards())
 		r.begin(req)
-		for deadline := time.Now().Add(testcluster.Wait); len(r.shards()) == before && time.Now().Before(deadline); ttl += time.Minute {
+		for deadline := time.Now().Add(testcluster.Wait); len(r.shards()) == before; ttl += time.Minute {
+			if time.Now().After(deadline) {
+				t.Fatalf("the %s has not changed the shards while the TTL kept changing", req.Kind)
+			}
 			_, err := keel.DeclareValue(t.Context(), r.client.Keyspace("rescale", keel.String.Type()).WithTTL(keel.TTL{Duration: ttl}), "expiring", keel.Int64)
 			r.must(err)
 		}

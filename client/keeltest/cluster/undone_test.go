@@ -132,3 +132,45 @@ func TestAnExpiredSessionIsNoRollback(t *testing.T) {
 	}
 	must[keel.Token](t)(w.count.Add(ctx, "k", 1))
 }
+
+// The rollback comes after the records were joined, and before all their rows are delivered.
+func TestAJoinerReportsRowsThatARollbackTook(t *testing.T) {
+	t.Parallel()
+	c, ctx := New(t, Options{Nodes: 1}), testContext(t, time.Minute)
+	w, admin := newWriter(ctx, t, c.Client(), "w"), c.Client()
+	number := checkpoint(t, ctx, admin)
+	j := w.join.Joiner(keel.JoinOptions{MaxDelay: time.Hour}, func(row keel.JoinRow[string, string]) error { return fmt.Errorf("got %+v", row) })
+	for _, key := range []string{"a", "b"} {
+		if err := errors.Join(j.Add(ctx, w.join.Left(key, "l")), j.Add(ctx, w.join.Right(key, "r")), w.space.AdvanceWatermark(ctx, time.Unix(1, 0))); err != nil {
+			t.Fatal(err)
+		}
+	}
+	rollBack(t, ctx, admin, number)
+	wantRolledBack(t, "flushing", j.Flush(ctx))
+	if err := errors.Join(j.Flush(ctx), errOf(w.count.Add(ctx, "k", 1))); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestAnOperatorListHandleFollowsItsDistributionThroughARollback(t *testing.T) {
+	t.Parallel()
+	c, ctx := New(t, Options{Nodes: 1}), testContext(t, time.Minute)
+	k := c.Client()
+	declare := func(parallelism int) *keel.OperatorList[int64] {
+		return must[*keel.OperatorList[int64]](t)(keel.DeclareOperatorList(ctx, k, "offsets", keel.Split, parallelism, keel.Int64))
+	}
+	first := declare(2)
+	number := checkpoint(t, ctx, k)
+	declare(3)
+	undone := declare(2)
+	if err := k.RollBack(ctx, number); err != nil {
+		t.Fatal(err)
+	}
+	c.Restart(0)
+	must[keel.Revision](t)(first.Update(ctx, 0, 1))
+	declare(3)
+	declare(2)
+	if _, err := undone.Update(ctx, 0, 2); !errors.Is(err, keel.ErrConflict) {
+		t.Errorf("a handle of an undone distribution: %v", err)
+	}
+}
