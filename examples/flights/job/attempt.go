@@ -134,15 +134,16 @@ func (a *attempt) count(ctx context.Context, in *Reader) error {
 
 // finish moves the position into the state and unregisters the participant (FJ11).
 func (a *attempt) finish(ctx context.Context) error {
+	p, ok := a.participant.(leaver)
+	if !ok { // it stays registered, and checkpoints keep the position
+		return nil
+	}
 	finished := a.now
 	finished.Finished = Place{Keyspace: a.w.Keyspace, Source: a.w.SourceID, Line: max(a.line, a.from)}
 	if err := a.session.Take(ctx, &a.now, finished); err != nil {
 		return beginAgain(err)
 	}
-	if p, ok := a.participant.(leaver); ok {
-		return p.Close(ctx)
-	}
-	return nil
+	return p.Close(ctx)
 }
 
 // begin finds out where the attempt begins. What another attempt has begun is taken

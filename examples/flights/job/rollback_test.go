@@ -42,6 +42,7 @@ type fakeCluster struct {
 	// positions that are given.
 	trouble float64
 	shift   int64
+	leaves  bool // participants can unregister
 }
 
 func newFakeCluster(seed uint64, trouble float64) *fakeCluster {
@@ -226,7 +227,22 @@ func (s *fakeSession) Participate(context.Context) (Participant, error) {
 		return &Given{Checkpoint: p.number, Position: p.given}
 	}
 	p.last, p.restored = given(s.lastLocked()), given(s.restored)
+	if s.leaves {
+		return leavingParticipant{p}, nil
+	}
 	return p, nil
+}
+
+type leavingParticipant struct{ *fakeParticipant }
+
+func (p leavingParticipant) Close(context.Context) error {
+	defer p.mu.Unlock()
+	err := p.guard(Transient)
+	if err == nil && p.holder == p.fakeSession {
+		p.holder = nil
+		p.changeLocked()
+	}
+	return err
 }
 
 // Checkpoint takes a checkpoint, which waits for the holder as long as it lives.
@@ -361,7 +377,7 @@ func (c *fakeCluster) count(ctx context.Context, text, name string, onAck func(A
 		RollbackOptions{Open: open, CheckpointEvery: 20 * time.Millisecond, OnNote: notes}, &n)
 }
 
-// FJ7 to FJ10: whatever fails, is killed, or is rolled back by somebody else, and
+// FJ7 to FJ11: whatever fails, is killed, or is rolled back by somebody else, and
 // though a run goes on that was thought to be dead, the state is that of one pass.
 func TestRollbackAndRewindCountExactlyOnce(t *testing.T) {
 	var rollbacks, replaced atomic.Int64
@@ -370,11 +386,12 @@ func TestRollbackAndRewindCountExactlyOnce(t *testing.T) {
 		seed, trouble := rapid.Uint64().Draw(r, "seed"), rapid.SampledFrom([]float64{0, 0.02, 0.1}).Draw(r, "trouble")
 		kills := rapid.SliceOfN(rapid.Int64Range(1, 100), 0, 3).Draw(r, "rows before each kill")
 		operator := rapid.Int64Range(0, 60).Draw(r, "rows before the operator's rollback")
-		zombie := rapid.Bool().Draw(r, "zombie")
+		zombie, leaves := rapid.Bool().Draw(r, "zombie"), rapid.Bool().Draw(r, "leaves")
 		var errs []error
 		var got [2]string
 		synctest.Test(t, func(t *testing.T) {
 			c := newFakeCluster(seed, trouble)
+			c.leaves = leaves
 			rows := atomic.Int64{}
 			onAck := func(a Ack) {
 				if rows.Add(int64(a.Rows)) >= operator && operator > 0 {
