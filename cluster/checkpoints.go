@@ -198,6 +198,42 @@ func (n *Node) VerifyCheckpoint(ctx context.Context, number uint64, quick bool, 
 	return found, err
 }
 
+// cancelReason is the error of a checkpoint that was cancelled.
+const cancelReason = "cancelled by an operator"
+
+func cancelled(c *meta.Checkpoint) bool {
+	return c.Phase == meta.CheckpointFailed && c.Error == cancelReason
+}
+
+// CancelCheckpoint ends a running checkpoint or savepoint as failed, and returns it. One
+// that has failed already stays as it is; a completed one is base.ErrConflict.
+func (n *Node) CancelCheckpoint(ctx context.Context, number uint64) (*CheckpointInfo, error) {
+	s, err := n.founded()
+	if err != nil {
+		return nil, err
+	}
+	var info CheckpointInfo
+	_, err = s.Update(ctx, func(v *meta.View) (broadcast.Txn, error) {
+		switch c := v.Checkpoint(number); {
+		case c == nil:
+			return broadcast.Txn{}, noCheckpoint(number)
+		case !c.Running() && c.Phase != meta.CheckpointFailed:
+			return broadcast.Txn{}, &base.Error{Cause: base.ErrConflict, Field: "number", Ordinal: -1,
+				Hint: fmt.Sprintf("checkpoint %d is %s and no longer runs; see keelctl checkpoint delete", number, c.Phase)}
+		default:
+			info = n.checkpointInfo(v, c, false)
+		}
+		return meta.FailCheckpointTxn(v, n.wallMs(), number, cancelReason)
+	})
+	if err != nil {
+		return nil, err
+	}
+	if info.Running() {
+		info.Phase, info.Error, info.EndedMs = meta.CheckpointFailed, cancelReason, max(n.wallMs(), info.UpdatedMs)
+	}
+	return &info, nil
+}
+
 // DeleteCheckpoint no longer retains a checkpoint. Its objects go when the
 // coordinator comes to it. A savepoint is refused.
 func (n *Node) DeleteCheckpoint(ctx context.Context, number uint64) error {

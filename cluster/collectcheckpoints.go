@@ -81,7 +81,7 @@ func (n *Node) collectCheckpoints(ch chan<- prometheus.Metric) {
 		meta.CheckpointFailed: 0, meta.CheckpointDeleting: 0}
 	for _, c := range v.Checkpoints() {
 		phases[c.Phase]++
-		if c.Phase == meta.CheckpointFailed {
+		if c.Phase == meta.CheckpointFailed && !cancelled(c) {
 			f.failed = c
 		}
 	}

@@ -83,6 +83,8 @@ var rules = map[string]rule{
 	"/keelstate.v1.Maintenance/FinalizeUpgrade":  admins | audited,
 	"/keelstate.v1.Maintenance/RejoinNode":       admins | audited,
 
+	"/keelstate.v1.CheckpointControl/CancelCheckpoint": admins | audited,
+
 	"/keelstate.v1.Rescale/StartRescale":   admins | audited,
 	"/keelstate.v1.Rescale/AbortOperation": admins | audited,
 }

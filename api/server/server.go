@@ -187,6 +187,9 @@ func New(b Backend, o Options) (*Server, error) {
 	if r, ok := b.(rescaler); ok {
 		keelstatepb.RegisterRescaleServer(s.grpc, &rescaleService{backend: r})
 	}
+	if c, ok := b.(canceller); ok {
+		keelstatepb.RegisterCheckpointControlServer(s.grpc, &checkpointControlService{backend: c})
+	}
 	if f, ok := b.(forwarder); ok {
 		f.ServeForwarded(s.serveForwarded)
 	}
