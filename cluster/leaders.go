@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
 	"github.com/keelstate/keelstate/internal/base"
 )
@@ -16,6 +18,8 @@ import (
 type leaderTable struct {
 	mu sync.Mutex
 	m  map[base.GroupID]leaderEntry
+	// told is when each entry was last announced.
+	told map[base.GroupID]time.Time
 }
 
 type leaderEntry struct {
@@ -23,24 +27,40 @@ type leaderEntry struct {
 	Term uint64      `json:"term"`
 }
 
-func (t *leaderTable) init() { t.m = map[base.GroupID]leaderEntry{} }
+func (t *leaderTable) init() {
+	t.m, t.told = map[base.GroupID]leaderEntry{}, map[base.GroupID]time.Time{}
+}
 
 // note keeps the entry of the highest term; it says whether anything changed.
 func (t *leaderTable) note(g base.GroupID, e leaderEntry) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	old, ok := t.m[g]
-	if ok && (old.Term > e.Term || old == e) {
+	if ok && old.Term > e.Term {
 		return false
 	}
-	t.m[g] = e
-	return true
+	overdue := time.Since(t.told[g]) > missedAnnouncements*leadersInterval
+	t.m[g], t.told[g] = e, time.Now()
+	return old != e || overdue
 }
 
 func (t *leaderTable) get(g base.GroupID) base.NodeID {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.m[g].Node
+}
+
+// missedAnnouncements is after how many of them a leader counts as gone.
+const missedAnnouncements = 3
+
+// recent returns the zero entry if the leader has stopped announcing itself at that interval.
+func (t *leaderTable) recent(g base.GroupID, interval time.Duration) leaderEntry {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if time.Since(t.told[g]) > missedAnnouncements*interval {
+		return leaderEntry{}
+	}
+	return t.m[g]
 }
 
 // led lists the groups that this node leads, with their terms.
@@ -157,10 +177,15 @@ func (n *Node) serveLeaders(_ context.Context, from base.NodeID, req []byte) ([]
 
 // leaderHint is the best guess of who leads a group.
 func (n *Node) leaderHint(g base.GroupID) base.NodeID {
+	told := n.leaders.recent(g, max(leadersInterval, n.opts.CheckInterval))
 	if own := n.groupForPoll(g); own != nil {
 		if l := own.LeaderNode(); l != "" {
 			return l
 		}
+		// The replica has given up on the leader of that term, or was that leader.
+		if told.Node == n.opts.NodeID || own.Raft.State() == raft.Candidate && told.Term <= own.Raft.CurrentTerm() {
+			return ""
+		}
 	}
-	return n.leaders.get(g)
+	return told.Node
 }
