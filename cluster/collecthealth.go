@@ -17,11 +17,12 @@ var (
 	diskSizeDesc      = plain("keelstate_disk_size_bytes", "Size of the volume of the data directory.")
 	clockDesc         = plain("keelstate_clock_timestamp_seconds", "The node's wall clock, in seconds since 1970.")
 	intervalDesc      = plain("keelstate_checkpoint_interval_seconds", "Interval of automatic checkpoints; 0 if they are off.")
+	lifetimeDesc      = plain("keelstate_certificate_lifetime_seconds", "Whole validity of the certificate that expires first, the node's or its CA's; 0 without TLS.")
 	operationIdleDesc = plain("keelstate_operation_idle_seconds", "Longest time since a running operation last changed; 0 if none runs.")
 )
 
 func describeHealth(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{buildInfoDesc, missingVotersDesc, diskSizeDesc, clockDesc, intervalDesc, operationIdleDesc} {
+	for _, d := range []*prometheus.Desc{buildInfoDesc, missingVotersDesc, diskSizeDesc, clockDesc, intervalDesc, lifetimeDesc, operationIdleDesc} {
 		ch <- d
 	}
 }
@@ -35,6 +36,7 @@ func (n *Node) collectHealth(ch chan<- prometheus.Metric) {
 	send(diskSizeDesc, float64(n.disk.total.Load()))
 	send(clockDesc, float64(now)/1000)
 	send(intervalDesc, n.opts.CheckpointInterval.Seconds())
+	send(lifetimeDesc, n.resources().CertificateLifetime.Seconds())
 	v, err := n.metaView()
 	if err != nil || v.Cluster() == nil {
 		return

@@ -45,6 +45,9 @@ type Options struct {
 	RebuildFromStore bool
 	// Network carries node-to-node traffic. Default transport.TCP{}.
 	Network transport.Network
+	// Certificate returns the validity of the node's certificate, or of its issuer if that
+	// ends first. Nil: no TLS.
+	Certificate func() (issued, expires time.Time)
 	// Gossip says who is alive and where; a hint. Nil: none.
 	Gossip Gossip
 	// Logger; default: discard.

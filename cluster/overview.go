@@ -21,7 +21,7 @@ const overviewHistory = 20
 // no quorum: it uses the local copy of the metadata and the nodes that answer.
 func (n *Node) Overview(ctx context.Context) *console.Overview {
 	self := string(n.opts.NodeID)
-	st, statusErr := n.Status(ctx)
+	st, found, statusErr := n.diagnose(ctx)
 	v, err := n.metaView()
 	switch err = cmp.Or(statusErr, err); {
 	case err != nil && n.Identity().Cluster == "":
@@ -33,14 +33,9 @@ func (n *Node) Overview(ctx context.Context) *console.Overview {
 	}
 	t := st.Topology
 	o := &console.Overview{Cluster: string(t.Cluster), AnsweredBy: self, Engine: t.Engine, KeyGroups: t.KeyGroups,
+		Replication: v.Cluster().Replication, Problems: found,
 		Nodes: overviewNodes(st), Groups: overviewGroups(st, n.systemAsShard()), Checkpoints: overviewCheckpoints(v),
 		Operations: n.overviewOperations(ctx, v), States: n.overviewStates(ctx, v, st), Activity: n.overviewActivity(ctx, st)}
-	diagnosed := problemsOf(st) // Diagnose finds these too, and groups them by cause
-	for _, p := range st.Problems {
-		if !slices.Contains(diagnosed, p) {
-			o.Problems = append(o.Problems, console.Problem{Title: "The cluster needs attention", Cause: p})
-		}
-	}
 	o.Diagnose()
 	return o
 }
@@ -64,10 +59,14 @@ func overviewNodes(st *ClusterStatus) (out []console.Node) {
 		if info.State == string(meta.NodeRemoved) {
 			continue
 		}
-		node := console.Node{ID: string(info.ID), Address: info.GRPCAddr, Zone: info.Zone, State: info.State, Unreachable: st.Unreachable[info.ID]}
+		node := console.Node{ID: string(info.ID), Address: info.GRPCAddr, Zone: info.Zone, State: info.State, Unreachable: st.Unreachable[info.ID],
+			DownMs: st.DownFor[info.ID].Milliseconds()}
 		for _, ns := range st.Nodes {
 			if ns.Node.ID == info.ID {
 				node.Version, node.UptimeMs, node.NotReady = ns.Version, ns.Uptime.Milliseconds(), ns.NotReadyReason
+				r := ns.Resources
+				node.DiskFree, node.DiskSize, node.MemoryUsed, node.MemoryLimit = r.DiskFree, r.DiskSize, r.MemoryUsed, r.MemoryLimit
+				node.CertificateLeftMs = r.CertificateLeft.Milliseconds()
 			}
 		}
 		out = append(out, node)
@@ -133,7 +132,7 @@ func overviewCheckpoints(v *meta.View) (out []console.Checkpoint) {
 	all := v.Checkpoints()
 	for _, c := range slices.Backward(all[max(0, len(all)-overviewHistory):]) {
 		out = append(out, console.Checkpoint{Number: c.Number, Savepoint: c.Savepoint, Phase: string(c.Phase), Error: c.Error,
-			StartedMs: c.CreatedMs, EndedMs: c.EndedMs, NewBytes: c.Totals.NewBytes, ReusedBytes: max(0, c.Totals.FullBytes-c.Totals.NewBytes)})
+			Cancelled: cancelled(c), StartedMs: c.CreatedMs, EndedMs: c.EndedMs, NewBytes: c.Totals.NewBytes, ReusedBytes: max(0, c.Totals.FullBytes-c.Totals.NewBytes)})
 	}
 	return out
 }

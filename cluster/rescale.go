@@ -122,7 +122,7 @@ func (n *Node) abortRescale(ctx context.Context, id uint64, why string, dryRun b
 
 // survey asks all nodes for what plans depend on.
 func (n *Node) survey(ctx context.Context) (*rescale.Facts, error) {
-	status, err := n.Status(ctx)
+	status, err := n.askNodes(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -136,6 +136,7 @@ func (n *Node) survey(ctx context.Context) (*rescale.Facts, error) {
 			f := facts.Shards[g.Group]
 			f.Voting = append(f.Voting, node.Node.ID)
 			f.Bytes, f.Ops, f.Settling = max(f.Bytes, g.DiskBytes), max(f.Ops, g.OpsPerSecond), f.Settling || g.Settling
+			f.ClockAhead = max(f.ClockAhead, g.ClockAhead)
 			facts.Shards[g.Group] = f
 		}
 	}

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
 	"github.com/keelstate/keelstate/cluster/internal/system"
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/console"
 )
 
 // What a node and its cluster say about themselves: status, readiness, liveness,
@@ -25,6 +27,7 @@ func (n *Node) NodeStatus(context.Context) (*NodeStatus, error) {
 	st := &NodeStatus{Cluster: id.Cluster, Version: Version, Engine: id.Engine, Uptime: time.Since(n.started),
 		Node: NodeInfo{ID: id.Node, RaftAddr: n.RaftAddr(), GRPCAddr: n.opts.GRPCAddr, HTTPAddr: n.opts.HTTPAddr, Zone: n.opts.Zone, Alive: true}}
 	st.Supports, st.DataVersion, st.Boots = n.versions(), id.Version, n.witness.status()
+	st.Resources, st.HeardAgo = n.resources(), n.witness.heardAgo()
 	st.Ready, st.NotReadyReason = n.readiness(false)
 	if v, err := n.metaView(); err == nil {
 		st.Revision = v.Revision()
@@ -95,6 +98,9 @@ func (r *replica) status() GroupStatus {
 	if st.State == "leader" { // a follower that catches up applies faster than clients write
 		st.OpsPerSecond = r.load.perSecond()
 	}
+	if o, err := r.Leading(); err == nil && !r.node.opts.ManualClock {
+		st.ClockAhead = o.Clock.Ahead()
+	}
 	for _, d := range h.Declarations() {
 		st.States = append(st.States, uint32(d.ID))
 	}
@@ -144,7 +150,7 @@ func (n *Node) readiness(exceptArriving bool) (bool, string) {
 	if draining || closed {
 		return false, "the node is draining"
 	}
-	if why := n.disk.sick(); why != "" {
+	if why := cmp.Or(n.disk.sick(), n.expiredCertificate()); why != "" {
 		return false, why
 	}
 	v, err := n.metaView()
@@ -196,6 +202,43 @@ func (n *Node) Live() error {
 
 // Status asks every node of the cluster; those that do not answer are named.
 func (n *Node) Status(ctx context.Context) (*ClusterStatus, error) {
+	st, _, err := n.diagnose(ctx)
+	return st, err
+}
+
+// diagnose returns the status, and what the console cannot conclude from its nodes and groups.
+func (n *Node) diagnose(ctx context.Context) (*ClusterStatus, []console.Problem, error) {
+	st, err := n.askNodes(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	v, err := n.metaView()
+	if err != nil {
+		return nil, nil, err
+	}
+	d := diagnosis{ClusterStatus: st, v: v, system: n.systemAsShard(), nowMs: n.wallMs()}
+	var leaderless []string
+	leaderless, st.LostQuorum = d.leaderless()
+	others := slices.Concat(n.missingSystemVoters(st), bootProblems(st), n.rollbackProblems())
+	st.DownFor = silentFor(st)
+	st.Problems = slices.Concat(nodeProblems(st), leaderless, missingVoters(st), others)
+	found := d.findings()
+	for _, p := range found {
+		if p.Warning {
+			st.Warnings = append(st.Warnings, sentence(p))
+		} else {
+			st.Problems = append(st.Problems, sentence(p))
+		}
+	}
+	var shown []console.Problem
+	for _, text := range others {
+		shown = append(shown, console.Problem{Title: "The cluster needs attention", Cause: text})
+	}
+	return st, append(shown, found...), nil
+}
+
+// askNodes returns a status without conclusions.
+func (n *Node) askNodes(ctx context.Context) (*ClusterStatus, error) {
 	t, err := n.topology()
 	if err != nil {
 		return nil, err
@@ -224,7 +267,6 @@ func (n *Node) Status(ctx context.Context) (*ClusterStatus, error) {
 	}
 	wg.Wait()
 	slices.SortFunc(out.Nodes, func(a, b NodeStatus) int { return strings.Compare(string(a.Node.ID), string(b.Node.ID)) })
-	out.Problems = slices.Concat(problemsOf(out), n.missingSystemVoters(out), bootProblems(out), n.rollbackProblems())
 	return out, nil
 }
 
@@ -248,20 +290,22 @@ func (n *Node) rollbackProblems() []string {
 	return out
 }
 
-func problemsOf(s *ClusterStatus) []string {
+func nodeProblems(s *ClusterStatus) []string {
 	var out []string
 	for _, node := range s.Topology.Nodes {
 		if why, gone := s.Unreachable[node.ID]; gone {
-			out = append(out, fmt.Sprintf("node %s cannot be reached: %s", node.ID, why))
+			text := fmt.Sprintf("node %s cannot be reached: %s", node.ID, why)
+			if s.LostQuorum == "" && !strings.Contains(why, "keelctl") {
+				text += fmt.Sprintf("; start it, or, if its disk is lost, start it empty and run: keelctl node replace %s", node.ID)
+			}
+			out = append(out, text)
 		}
 	}
-	leaders := map[base.GroupID]bool{}
 	for _, ns := range s.Nodes {
 		if !ns.Ready {
 			out = append(out, fmt.Sprintf("node %s is not ready: %s", ns.Node.ID, ns.NotReadyReason))
 		}
 		for _, g := range ns.Groups {
-			leaders[g.Group] = leaders[g.Group] || g.State == "leader"
 			if g.Damage != "" {
 				out = append(out, fmt.Sprintf("replica %s of %s is damaged: %s", g.Replica, g.Group, g.Damage))
 			} else if g.DamageFound {
@@ -269,12 +313,7 @@ func problemsOf(s *ClusterStatus) []string {
 			}
 		}
 	}
-	for _, sh := range s.Topology.Shards {
-		if !leaders[sh.ID] {
-			out = append(out, fmt.Sprintf("shard %s has no leader that can be reached", sh.ID))
-		}
-	}
-	return append(out, missingVoters(s)...)
+	return out
 }
 
 // missingVoters names the replicas that should vote and do not yet: while one is

@@ -224,6 +224,8 @@ type GroupStatus struct {
 	OpsPerSecond float64 `json:"opsPerSecond,omitempty"`
 	// Settling says that the files still reflect the range before a split or merge.
 	Settling bool `json:"settling,omitempty"`
+	// ClockAhead is how far the shard's clock is ahead of a quorum's wall clocks, at the leader.
+	ClockAhead time.Duration `json:"clockAheadNs,omitempty"`
 }
 
 // NodeStatus is what one node says about itself.
@@ -242,6 +244,10 @@ type NodeStatus struct {
 	Supports    VersionRange `json:"supports,omitzero"`
 	DataVersion int          `json:"dataVersion,omitempty"`
 	Boots       *BootStatus  `json:"boots,omitempty"`
+	// Resources and HeardAgo are zero for a build that knows no cluster version above 3.
+	Resources NodeResources `json:"resources,omitzero"`
+	// HeardAgo is how long ago each peer last spoke to this process.
+	HeardAgo map[base.NodeID]time.Duration `json:"heardAgoNs,omitempty"`
 }
 
 // ClusterStatus is the status of every node; those that did not answer are
@@ -253,6 +259,12 @@ type ClusterStatus struct {
 	// Problems says in words what keeps the cluster from being healthy; empty
 	// when it is.
 	Problems []string
+	// Warnings are risks that do not make the cluster unhealthy.
+	Warnings []string
+	// LostQuorum repeats the problem that names the groups without a quorum, if there are any.
+	LostQuorum string
+	// DownFor is how long each unreachable node has at least been silent.
+	DownFor map[base.NodeID]time.Duration
 }
 
 // ReplicaHash is one replica's hash at an index that all replicas share.

@@ -95,6 +95,8 @@ type witness struct {
 		acceptedBy map[base.NodeID]bool
 		// stale are the nodes whose latest process was refused as stale.
 		stale map[base.NodeID]bool
+		// heard is when each peer last introduced itself, which it does every few seconds.
+		heard map[base.NodeID]time.Time
 		// inUse counts the nodeInUse verdicts on this process since inUseSince.
 		inUse      int
 		inUseSince time.Time
@@ -104,6 +106,7 @@ type witness struct {
 func newWitness(n *Node, r ancestry.Record) *witness {
 	w := &witness{node: n, book: ancestry.NewBook(r, n.saveBoots), news: make(chan struct{}, 1)}
 	w.mu.acceptedBy, w.mu.stale = map[base.NodeID]bool{}, map[base.NodeID]bool{}
+	w.mu.heard = map[base.NodeID]time.Time{}
 	return w
 }
 
@@ -213,6 +216,9 @@ func (w *witness) judge(from base.NodeID, in introduction) verdict {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.mu.stale[from] = v == staleHistory
+	if v == accepted && !in.Probe {
+		w.mu.heard[from] = time.Now()
+	}
 	return v
 }
 

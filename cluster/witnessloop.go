@@ -138,6 +138,16 @@ func (w *witness) status() *BootStatus {
 	return st
 }
 
+func (w *witness) heardAgo() map[base.NodeID]time.Duration {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	ago := make(map[base.NodeID]time.Duration, len(w.mu.heard))
+	for node, at := range w.mu.heard {
+		ago[node] = time.Since(at)
+	}
+	return ago
+}
+
 // bootProblems names the nodes whose old copies some peer would still accept, and
 // those that are down because they were refused.
 func bootProblems(s *ClusterStatus) []string {

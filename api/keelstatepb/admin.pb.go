@@ -1033,13 +1033,17 @@ func (x *NodeStatusResponse) GetMetadataRevision() uint64 {
 }
 
 type StatusResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	Topology      *Topology              `protobuf:"bytes,2,opt,name=topology,proto3" json:"topology,omitempty"`
-	Nodes         []*NodeStatusResponse  `protobuf:"bytes,3,rep,name=nodes,proto3" json:"nodes,omitempty"`
-	Unreachable   []*UnreachableNode     `protobuf:"bytes,4,rep,name=unreachable,proto3" json:"unreachable,omitempty"`
-	Healthy       bool                   `protobuf:"varint,5,opt,name=healthy,proto3" json:"healthy,omitempty"`
-	Problems      []string               `protobuf:"bytes,6,rep,name=problems,proto3" json:"problems,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId   string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	Topology    *Topology              `protobuf:"bytes,2,opt,name=topology,proto3" json:"topology,omitempty"`
+	Nodes       []*NodeStatusResponse  `protobuf:"bytes,3,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	Unreachable []*UnreachableNode     `protobuf:"bytes,4,rep,name=unreachable,proto3" json:"unreachable,omitempty"`
+	Healthy     bool                   `protobuf:"varint,5,opt,name=healthy,proto3" json:"healthy,omitempty"`
+	Problems    []string               `protobuf:"bytes,6,rep,name=problems,proto3" json:"problems,omitempty"`
+	// Risks that do not make the cluster unhealthy, each with its remedy.
+	Warnings []string `protobuf:"bytes,7,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// Repeats the problem that names the groups without a quorum; empty if there are none.
+	LostQuorum    string `protobuf:"bytes,8,opt,name=lost_quorum,json=lostQuorum,proto3" json:"lost_quorum,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1116,10 +1120,26 @@ func (x *StatusResponse) GetProblems() []string {
 	return nil
 }
 
+func (x *StatusResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetLostQuorum() string {
+	if x != nil {
+		return x.LostQuorum
+	}
+	return ""
+}
+
 type UnreachableNode struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Error         string                 `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Error string                 `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
+	// For how long, at least, no node that answers has heard from it.
+	DownMs        uint64 `protobuf:"varint,3,opt,name=down_ms,json=downMs,proto3" json:"down_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1166,6 +1186,13 @@ func (x *UnreachableNode) GetError() string {
 		return x.Error
 	}
 	return ""
+}
+
+func (x *UnreachableNode) GetDownMs() uint64 {
+	if x != nil {
+		return x.DownMs
+	}
+	return 0
 }
 
 type TransferLeaderRequest struct {
@@ -2184,7 +2211,7 @@ const file_keelstate_v1_admin_proto_rawDesc = "" +
 	"\x10not_ready_reason\x18\x06 \x01(\tR\x0enotReadyReason\x121\n" +
 	"\x06groups\x18\a \x03(\v2\x19.keelstate.v1.GroupStatusR\x06groups\x12\x1b\n" +
 	"\tuptime_ms\x18\b \x01(\x04R\buptimeMs\x12+\n" +
-	"\x11metadata_revision\x18\t \x01(\x04R\x10metadataRevision\"\x92\x02\n" +
+	"\x11metadata_revision\x18\t \x01(\x04R\x10metadataRevision\"\xcf\x02\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x122\n" +
@@ -2192,10 +2219,14 @@ const file_keelstate_v1_admin_proto_rawDesc = "" +
 	"\x05nodes\x18\x03 \x03(\v2 .keelstate.v1.NodeStatusResponseR\x05nodes\x12?\n" +
 	"\vunreachable\x18\x04 \x03(\v2\x1d.keelstate.v1.UnreachableNodeR\vunreachable\x12\x18\n" +
 	"\ahealthy\x18\x05 \x01(\bR\ahealthy\x12\x1a\n" +
-	"\bproblems\x18\x06 \x03(\tR\bproblems\"7\n" +
+	"\bproblems\x18\x06 \x03(\tR\bproblems\x12\x1a\n" +
+	"\bwarnings\x18\a \x03(\tR\bwarnings\x12\x1f\n" +
+	"\vlost_quorum\x18\b \x01(\tR\n" +
+	"lostQuorum\"P\n" +
 	"\x0fUnreachableNode\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
-	"\x05error\x18\x02 \x01(\tR\x05error\"=\n" +
+	"\x05error\x18\x02 \x01(\tR\x05error\x12\x17\n" +
+	"\adown_ms\x18\x03 \x01(\x04R\x06downMs\"=\n" +
 	"\x15TransferLeaderRequest\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\tR\x02to\"0\n" +

@@ -88,7 +88,8 @@ func (v *adminService) Status(ctx context.Context, _ *keelstatepb.StatusRequest)
 	if err != nil {
 		return nil, err
 	}
-	out := &keelstatepb.StatusResponse{Healthy: len(st.Problems) == 0 && len(st.Unreachable) == 0, Problems: st.Problems}
+	out := &keelstatepb.StatusResponse{Healthy: len(st.Problems) == 0 && len(st.Unreachable) == 0, Problems: st.Problems,
+		Warnings: st.Warnings, LostQuorum: st.LostQuorum}
 	if st.Topology != nil {
 		out.ClusterId, out.Topology = string(st.Topology.Cluster), topology(st.Topology)
 	}
@@ -96,7 +97,7 @@ func (v *adminService) Status(ctx context.Context, _ *keelstatepb.StatusRequest)
 		out.Nodes = append(out.Nodes, nodeStatus(&st.Nodes[i]))
 	}
 	for id, why := range st.Unreachable {
-		out.Unreachable = append(out.Unreachable, &keelstatepb.UnreachableNode{Id: string(id), Error: why})
+		out.Unreachable = append(out.Unreachable, &keelstatepb.UnreachableNode{Id: string(id), Error: why, DownMs: uint64(st.DownFor[id].Milliseconds())})
 	}
 	slices.SortFunc(out.Unreachable, func(a, b *keelstatepb.UnreachableNode) int { return strings.Compare(a.Id, b.Id) })
 	return out, nil

@@ -15,6 +15,7 @@ import (
 
 	"github.com/keelstate/keelstate/api/keelstatepb"
 	keel "github.com/keelstate/keelstate/client"
+	"github.com/keelstate/keelstate/internal/cliout"
 )
 
 // statusPause is the pause between two looks of a command that waits.
@@ -137,11 +138,11 @@ func statusRecord(s *keelstatepb.StatusResponse) record {
 		})
 	}
 	for _, u := range s.GetUnreachable() {
-		unreachable = append(unreachable, record{{Name: "node", Value: u.GetId()}, {Name: "error", Value: u.GetError()}})
+		unreachable = append(unreachable, record{{Name: "node", Value: u.GetId()}, {Name: "downSeconds", Value: u.GetDownMs() / 1000}, {Name: "error", Value: u.GetError()}})
 	}
 	return record{
 		{Name: "cluster", Value: s.GetClusterId()}, {Name: "healthy", Value: healthy(s)},
-		{Name: "problems", Value: problemsOrNone(s)},
+		{Name: "problems", Value: cliout.Phrases(problemsOrNone(s))}, {Name: "warnings", Value: cliout.Phrases(s.GetWarnings())},
 		{Name: "revision", Value: s.GetTopology().GetRevision(), Wide: true},
 		{Name: "incarnation", Value: s.GetTopology().GetIncarnation(), Wide: true},
 		{Name: "keyGroups", Value: s.GetTopology().GetKeyGroups()},

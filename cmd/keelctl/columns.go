@@ -23,7 +23,7 @@ const (
 // --columns is refused before a write and not after it (KX5).
 var columns = map[string]string{
 	"cluster init":        "cluster operation phase problem resumed stuck checkpoint from number created keyGroups engine incarnation objects bytes fetchBytes fetchedBytes fetches shards",
-	"cluster status":      "cluster healthy problems revision incarnation keyGroups shards nodes unreachable",
+	"cluster status":      "cluster healthy problems warnings revision incarnation keyGroups shards nodes unreachable",
 	"node list":           "id state alive grpc raft http zone",
 	"shard list":          "id lo hi leader replicas epoch birth",
 	"shard hash":          "shard node index content ops clockMs agree error",
@@ -33,6 +33,7 @@ var columns = map[string]string{
 	"shard compact":       "shard bytesBefore bytesAfter",
 	"savepoint create":    checkpointColumns + " shards participants",
 	"checkpoint create":   checkpointColumns + " shards participants",
+	"checkpoint cancel":   checkpointColumns,
 	"checkpoint list":     checkpointColumns,
 	"checkpoint show":     checkpointColumns + " shards participants",
 	"checkpoint verify":   "number sound objects bytes files findings",

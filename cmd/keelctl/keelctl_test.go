@@ -146,6 +146,7 @@ func TestEveryCommand(t *testing.T) {
 	covered[rejoin] = true
 	noteKeys(t, printed, rejoin, rejoinStoppedNode(t))
 	others := rescaleCommands(t)
+	maps.Copy(others, cancelCommand(t))
 	maps.Copy(others, certsCommands(t, t.TempDir()))
 	maps.Copy(others, bulkCommands(t, c.Endpoints()[0]))
 	for leaf, stdout := range others {
@@ -311,6 +312,7 @@ func TestExitCodes(t *testing.T) {
 		{exitNotFound, "shard hash 99"}, {exitNotFound, "operation show 99"}, {exitNotFound, "operation watch 99"},
 		{exitUsage, "operation show one"}, {exitUsage, "operation watch 0"}, {exitUsage, "operation watch"}, {exitDone, "operation watch 01"},
 		{exitNotFound, "checkpoint show 99"}, {exitNotFound, "checkpoint verify 99"}, {exitNotFound, "checkpoint delete 99 --yes"}, {exitUsage, "checkpoint delete 99"}, {exitNotFound, "checkpoint delete 99 --savepoint --yes"},
+		{exitNotFound, "checkpoint cancel"}, {exitNotFound, "checkpoint cancel 99"}, {exitUsage, "checkpoint cancel one"},
 		{exitUsage, "checkpoint show one"}, {exitUsage, "checkpoint verify 0"}, {exitUsage, "checkpoint create now"}, {exitDone, "checkpoint create --start-only"},
 		{exitUsage, "checkpoint rollback"}, {exitUsage, "checkpoint rollback 1"}, {exitUsage, "checkpoint rollback 1 --abort"}, {exitUsage, "checkpoint rollback 1 --yes --dry-run"},
 		{exitNotFound, "checkpoint rollback 99 --yes"}, {exitNotFound, "checkpoint rollback 99 --dry-run"}, {exitNotFound, "checkpoint rollback --abort"},

@@ -75,6 +75,7 @@ func run(ctx context.Context, args []string, env environment) int {
 	root.SetIn(env.stdin)
 	cmd, err := root.ExecuteContextC(ctx)
 	if a.client != nil {
+		a.explainOutage(ctx, err)
 		bye, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 		closeErr := a.client.Close(bye)
 		cancel()

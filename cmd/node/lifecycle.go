@@ -167,6 +167,7 @@ func (p *process) startNode() error {
 	}
 	if p.certs != nil {
 		o.Network = transport.WithTLS(transport.TCP{}, p.certs)
+		o.Certificate = p.certs.Validity
 	}
 	o.Rescale = c.rescale
 	if o.ScrubInterval = c.scrubInterval; c.scrubInterval == 0 {

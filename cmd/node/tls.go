@@ -8,10 +8,7 @@ import (
 	"github.com/keelstate/keelstate/internal/certs"
 )
 
-const (
-	certsPoll     = time.Second
-	expiryWarning = 30 * 24 * time.Hour
-)
+const certsPoll = time.Second
 
 // openCerts loads the certificate directory, or warns if the node is exposed without one.
 func (p *process) openCerts() (err error) {
@@ -58,7 +55,7 @@ func (p *process) watchCerts() {
 			p.gossip.setKeys(p.certs.GossipKeys())
 			p.log.Info("certificates reloaded", "expires", p.certs.Expires())
 		}
-		if time.Until(p.certs.Expires()) < expiryWarning && time.Since(warned) > 24*time.Hour {
+		if issued, expires := p.certs.Validity(); certs.NeedsRenewal(time.Until(expires), expires.Sub(issued)) && time.Since(warned) > 24*time.Hour {
 			p.log.Warn("the node's certificate needs renewal; use keelctl certs node --overwrite, or your CA", "expires", p.certs.Expires())
 			warned = time.Now()
 		}

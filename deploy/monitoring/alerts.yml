@@ -153,14 +153,18 @@ groups:
           runbook_url: https://github.com/keelstate/keelstate/blob/main/docs/operations.md#restart-and-upgrade
 
       - alert: KeelstateCertificateExpiring
-        expr: (keelstate_certificate_expiry_timestamp_seconds > 0) - time() < 30 * 86400
+        expr: |
+          (keelstate_certificate_expiry_timestamp_seconds > 0) - time() < 30 * 86400
+          unless keelstate_certificate_expiry_timestamp_seconds - time() >= keelstate_certificate_lifetime_seconds / 4
         labels: {severity: warning}
         annotations:
           summary: "The certificate of {{ $labels.instance }} or its CA expires within 30 days."
           runbook_url: https://github.com/keelstate/keelstate/blob/main/docs/operations.md#expiring-certificate
 
       - alert: KeelstateCertificateAlmostExpired
-        expr: (keelstate_certificate_expiry_timestamp_seconds > 0) - time() < 7 * 86400
+        expr: |
+          (keelstate_certificate_expiry_timestamp_seconds > 0) - time() < 7 * 86400
+          unless keelstate_certificate_expiry_timestamp_seconds - time() >= keelstate_certificate_lifetime_seconds / 10
         labels: {severity: critical}
         annotations:
           summary: "The certificate of {{ $labels.instance }} or its CA expires within 7 days."

@@ -283,3 +283,26 @@ tests:
             exp_annotations:
               summary: The certificate of n1 or its CA expires within 7 days.
               runbook_url: https://github.com/keelstate/keelstate/blob/main/docs/operations.md#expiring-certificate
+
+  # A certificate for 100 minutes.
+  - interval: 1m
+    input_series:
+      - {series: 'keelstate_certificate_expiry_timestamp_seconds{job="ks",instance="n1"}', values: 6000x100}
+      - {series: 'keelstate_certificate_lifetime_seconds{job="ks",instance="n1"}', values: 6000x100}
+    alert_rule_test:
+      - {alertname: KeelstateCertificateExpiring, eval_time: 74m, exp_alerts: []}
+      - alertname: KeelstateCertificateExpiring
+        eval_time: 76m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ks, instance: n1}
+            exp_annotations:
+              summary: The certificate of n1 or its CA expires within 30 days.
+              runbook_url: https://github.com/keelstate/keelstate/blob/main/docs/operations.md#expiring-certificate
+      - {alertname: KeelstateCertificateAlmostExpired, eval_time: 89m, exp_alerts: []}
+      - alertname: KeelstateCertificateAlmostExpired
+        eval_time: 91m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: ks, instance: n1}
+            exp_annotations:
+              summary: The certificate of n1 or its CA expires within 7 days.
+              runbook_url: https://github.com/keelstate/keelstate/blob/main/docs/operations.md#expiring-certificate

@@ -51,6 +51,7 @@ type contents struct {
 	files      [][]byte
 	roots      *x509.CertPool
 	pair       tls.Certificate
+	issued     time.Time // of the certificate that expires first
 	expires    time.Time
 	gossipKeys [][]byte
 }
@@ -141,7 +142,7 @@ func parse(files [][]byte, n *Node) (*contents, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", CertFile, err)
 	}
-	c.expires = own.expires
+	c.issued, c.expires = own.issued, own.expires
 	if len(files) > 3 {
 		c.gossipKeys, err = parseGossipKeys(files[3])
 	}

@@ -26,6 +26,7 @@ var (
 type verified struct {
 	identity *Identity
 	expires  time.Time // the first expiry in the chain
+	issued   time.Time // the start of that certificate's validity
 	against  *contents
 }
 
@@ -46,7 +47,7 @@ func (c *contents) verify(chain []*x509.Certificate, usage x509.ExtKeyUsage) (*v
 		return nil, untrusted("%v", err)
 	}
 	first := slices.MinFunc(paths[0], func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
-	return &verified{identity: id, expires: first.NotAfter, against: c}, nil
+	return &verified{identity: id, expires: first.NotAfter, issued: first.NotBefore, against: c}, nil
 }
 
 func explain(leaf *x509.Certificate, err error) error {

@@ -93,6 +93,9 @@ func TestDiagnose(t *testing.T) {
 		"not ready":         {Overview{Nodes: []Node{{ID: "n1", NotReady: "disk full"}, {ID: "n2", NotReady: "disk full"}}}, Degraded, "Not ready: n1, n2 disk full"},
 		"new shard":         {shard("", Replica{State: ReplicaMissing, Voter: true}), Unavailable, "A new shard starts"},
 		"failed checkpoint": {Overview{Checkpoints: []Checkpoint{{Phase: "announced"}, failed}}, Degraded, "4 failed no bucket"},
+		"cancelled":         {Overview{Checkpoints: []Checkpoint{{Phase: "failed", Cancelled: true, EndedMs: 1}}}, Healthy, ""},
+		"lost majority":     {shard("", up, gone), Unavailable, "keelctl cluster recover --lost n2 --dry-run"},
+		"warning":           {Overview{Problems: []Problem{{Warning: true, Title: "Disk almost full"}}}, Healthy, "Disk almost full"},
 		"past failures":     {Overview{Checkpoints: []Checkpoint{{Phase: "completed", EndedMs: 2}, failed}}, Healthy, ""},
 	} {
 		c.Diagnose()

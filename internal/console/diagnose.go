@@ -38,11 +38,13 @@ func shellWord(s string) string {
 
 // Diagnose adds the problems that follow from the rest of the overview, and sets Health.
 func (o *Overview) Diagnose() {
-	o.Problems = slices.Concat(byCause(o.Groups, leaderless), byCause(o.Nodes, nodeProblems), byCause(o.Groups, weakReplicas), o.Problems, o.failedCheckpoint())
+	lost := o.lostNodes()
+	o.Problems = slices.Concat(byCause(o.Groups, func(g Group) []Problem { return leaderless(g, lost) }),
+		byCause(o.Nodes, func(n Node) []Problem { return nodeProblems(n, lost) }), byCause(o.Groups, weakReplicas), o.failedCheckpoint(), o.Problems)
 	switch {
 	case slices.ContainsFunc(o.Problems, func(p Problem) bool { return p.Critical }):
 		o.Health = Unavailable
-	case len(o.Problems) > 0:
+	case slices.ContainsFunc(o.Problems, func(p Problem) bool { return !p.Warning }):
 		o.Health = Degraded
 	default:
 		o.Health = Healthy
@@ -65,12 +67,13 @@ func byCause[T interface{ name() string }](all []T, find func(T) []Problem) []Pr
 		}
 	}
 	for i, p := range out {
-		out[i].Title += ": " + shortList(names[p])
+		out[i].Title += ": " + ShortList(names[p])
 	}
 	return out
 }
 
-func shortList(names []string) string {
+// ShortList joins the first few names and counts the rest.
+func ShortList(names []string) string {
 	const most = 8
 	if len(names) > most {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
@@ -78,7 +81,33 @@ func shortList(names []string) string {
 	return strings.Join(names, ", ")
 }
 
-func leaderless(g Group) []Problem {
+// goneVoters returns the unreachable and damaged voters of a group that they leave without a quorum.
+func goneVoters(g Group) (gone []string) {
+	voters := 0
+	for _, r := range g.Replicas {
+		if !r.Voter {
+			continue
+		}
+		if voters++; r.State == ReplicaUnreachable || r.Damage != "" && !r.Votes {
+			gone = append(gone, r.Node)
+		}
+	}
+	if g.Leader != "" || 2*(voters-len(gone)) > voters {
+		return nil
+	}
+	return gone
+}
+
+// lostNodes are the nodes that a recovery would have to give up.
+func (o *Overview) lostNodes() (lost []string) {
+	for _, g := range o.Groups {
+		lost = append(lost, goneVoters(g)...)
+	}
+	slices.Sort(lost)
+	return slices.Compact(lost)
+}
+
+func leaderless(g Group, lost []string) []Problem {
 	if g.Leader != "" {
 		return nil
 	}
@@ -98,13 +127,18 @@ func leaderless(g Group) []Problem {
 		return []Problem{{Critical: true, Title: "No leader", Cause: "enough voters answer, but none of them has won an election yet",
 			Remedy: "An election takes seconds. If this lasts, check the disks and the network between the nodes."}}
 	}
-	remedy := "All of these nodes answer. A new shard starts within seconds; if this lasts, read their logs."
+	remedy, command := "All of these nodes answer. A new shard starts within seconds; if this lasts, read their logs.", ""
 	if slices.ContainsFunc(g.Replicas, func(r Replica) bool { return r.State == ReplicaUnreachable }) {
 		remedy = "Start the missing nodes on their data directories. If they are running, this node may be the one that is cut off."
 	}
+	if len(goneVoters(g)) > 0 {
+		remedy = "Start the missing nodes on their data directories. If they are running, this node may be the one that is cut off. " +
+			"If their data is lost for good, stop them and see what a recovery would do:"
+		command = "keelctl cluster recover --lost " + shellWord(strings.Join(lost, ",")) + " --dry-run"
+	}
 	return []Problem{{Critical: true, Title: "No quorum",
 		Cause:  fmt.Sprintf("this node sees %d of %d voters, and a quorum is %d. Missing: %s", have, voters, need, strings.Join(absent, ", ")),
-		Remedy: remedy}}
+		Remedy: remedy, Command: command}}
 }
 
 func weakReplicas(g Group) (out []Problem) {
@@ -121,8 +155,10 @@ func weakReplicas(g Group) (out []Problem) {
 	return out
 }
 
-func nodeProblems(n Node) []Problem {
+func nodeProblems(n Node, lost []string) []Problem {
 	switch {
+	case n.Unreachable != "" && slices.Contains(lost, n.ID): // it cannot be replaced without a quorum
+		return []Problem{{Title: "Node unreachable", Cause: n.Unreachable, Remedy: "Start it or check the network."}}
 	case n.Unreachable != "":
 		return []Problem{{Title: "Node unreachable", Cause: n.Unreachable, Command: "keelctl node replace " + shellWord(n.ID),
 			Remedy: "Start it or check the network. If its disk is lost and the others have a quorum, start it empty and run:"}}
@@ -133,7 +169,7 @@ func nodeProblems(n Node) []Problem {
 }
 
 func (o *Overview) failedCheckpoint() (out []Problem) {
-	i := slices.IndexFunc(o.Checkpoints, func(c Checkpoint) bool { return c.EndedMs != 0 })
+	i := slices.IndexFunc(o.Checkpoints, func(c Checkpoint) bool { return c.EndedMs != 0 && !c.Cancelled })
 	if i >= 0 && o.Checkpoints[i].Phase == "failed" {
 		c := o.Checkpoints[i]
 		out = append(out, Problem{Title: fmt.Sprintf("Checkpoint %d failed", c.Number), Cause: cmp.Or(c.Error, "no cause was recorded"),

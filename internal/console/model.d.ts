@@ -5,6 +5,7 @@ interface Overview {
   answeredBy: string;
   engine: string;
   keyGroups: number;
+  replication: number;
   health: "healthy" | "degraded" | "unavailable" | "not initialized";
   problems?: Problem[];
   nodes?: ClusterNode[];
@@ -17,6 +18,7 @@ interface Overview {
 
 interface Problem {
   critical: boolean;
+  warning?: boolean;
   title: string;
   cause: string;
   remedy?: string;
@@ -32,6 +34,12 @@ interface ClusterNode {
   uptimeMs: number;
   unreachable?: string;
   notReady?: string;
+  downMs?: number;
+  diskFree?: number;
+  diskSize?: number;
+  memoryUsed?: number;
+  memoryLimit?: number;
+  certificateLeftMs?: number;
 }
 
 interface Group {
@@ -68,6 +76,7 @@ interface State {
 interface Checkpoint {
   number: number;
   savepoint: boolean;
+  cancelled?: boolean;
   phase: string;
   error?: string;
   startedMs: number;

@@ -9,7 +9,9 @@ type Overview struct {
 	AnsweredBy string `json:"answeredBy"`
 	Engine     string `json:"engine"`
 	KeyGroups  int    `json:"keyGroups"`
-	Health     Health `json:"health"`
+	// Replication is how many replicas each shard should have.
+	Replication int    `json:"replication"`
+	Health      Health `json:"health"`
 
 	Problems []Problem `json:"problems,omitempty"`
 	Nodes    []Node    `json:"nodes,omitempty"`
@@ -35,11 +37,13 @@ const (
 // Problem is something that an operator should look at.
 type Problem struct {
 	// Critical says that requests fail.
-	Critical bool   `json:"critical"`
-	Title    string `json:"title"`
-	Cause    string `json:"cause"`
-	Remedy   string `json:"remedy,omitempty"`
-	Command  string `json:"command,omitempty"`
+	Critical bool `json:"critical"`
+	// Warning says that it is a risk, which does not change Health.
+	Warning bool   `json:"warning,omitempty"`
+	Title   string `json:"title"`
+	Cause   string `json:"cause"`
+	Remedy  string `json:"remedy,omitempty"`
+	Command string `json:"command,omitempty"`
 }
 
 // Node is a member of the cluster.
@@ -53,6 +57,15 @@ type Node struct {
 	// Unreachable and NotReady hold the reason, if there is one.
 	Unreachable string `json:"unreachable,omitempty"`
 	NotReady    string `json:"notReady,omitempty"`
+	// DownMs is how long an unreachable node has at least been silent.
+	DownMs int64 `json:"downMs,omitempty"`
+	// These are 0 if the node does not report them. Memory is that of the process.
+	DiskFree    uint64 `json:"diskFree,omitempty"`
+	DiskSize    uint64 `json:"diskSize,omitempty"`
+	MemoryUsed  int64  `json:"memoryUsed,omitempty"`
+	MemoryLimit int64  `json:"memoryLimit,omitempty"`
+	// CertificateLeftMs is negative after the expiry.
+	CertificateLeftMs int64 `json:"certificateLeftMs,omitempty"`
 }
 
 // Group is a shard with the key groups from Lo up to but not including Hi, or the
@@ -119,6 +132,7 @@ func (u Usage) Plus(o Usage) Usage {
 type Checkpoint struct {
 	Number      uint64 `json:"number"`
 	Savepoint   bool   `json:"savepoint"`
+	Cancelled   bool   `json:"cancelled,omitempty"`
 	Phase       string `json:"phase"`
 	Error       string `json:"error,omitempty"`
 	StartedMs   uint64 `json:"startedMs"`

@@ -94,6 +94,12 @@ func (b *Budget) measure(p Pool) (u Usage, tracked bool) {
 	return Usage{}, false
 }
 
+// Measure returns the use of one pool, which is zero if it is not tracked.
+func (b *Budget) Measure(p Pool) Usage {
+	u, _ := b.measure(p)
+	return u
+}
+
 // Report measures the tracked pools.
 func (b *Budget) Report() (all []Usage) {
 	for _, s := range shares {

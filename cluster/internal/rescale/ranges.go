@@ -3,6 +3,7 @@ package rescale
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/internal/base"
@@ -12,6 +13,13 @@ import (
 
 // maxClockGapMs bounds how much a merge may advance a shard's clock, and so its TTLs.
 const maxClockGapMs = 5000
+
+// maxClosingGap is the largest lead that a shard's clock gives up by itself.
+const maxClosingGap = time.Minute
+
+func usesTTL(v *meta.View) bool {
+	return slices.ContainsFunc(v.States(), func(d *meta.Declaration) bool { return d.TTL.Used() })
+}
 
 func (p *planner) split() error {
 	rec, err := p.idleShard(p.want.Shard)
@@ -56,6 +64,10 @@ func (p *planner) merge() error {
 	if left.Hi != right.Lo {
 		return refuse(base.ErrInvalid, "shard", "shards %s [%d, %d) and %s [%d, %d) are not neighbours; name two shards whose ranges touch (keelctl shard list)",
 			left.ID, left.Lo, left.Hi, right.ID, right.Lo, right.Hi)
+	}
+	if gap := (p.facts.Shards[left.ID].ClockAhead - p.facts.Shards[right.ID].ClockAhead).Abs(); gap > maxClosingGap && usesTTL(p.v) {
+		return refuse(base.ErrPrecondition, "shard", "the clocks of %s and %s differ by %v, so a merge would expire values early; merge other shards, "+
+			`or see "Clocks that were far ahead" in docs/ttl.md`, left.ID, right.ID, gap.Round(time.Second))
 	}
 	stays, goes := left, right
 	if p.allUsable(left) != nil || p.allUsable(right) == nil && p.facts.Shards[right.ID].Bytes > p.facts.Shards[left.ID].Bytes {
@@ -146,7 +158,7 @@ func (s *step) stepPrepare(replies []Reply) {
 	}
 	gap := max(replies[0].ClockMs, replies[1].ClockMs) - min(replies[0].ClockMs, replies[1].ClockMs)
 	switch running := s.v.RunningCheckpoint(); {
-	case !split && gap > maxClockGapMs && slices.ContainsFunc(s.v.States(), func(d *meta.Declaration) bool { return d.TTL.Used() }):
+	case !split && gap > maxClockGapMs && usesTTL(s.v):
 		s.waiting = fmt.Sprintf("the clocks of the shards differ by more than %d s, so values would expire early; check the nodes' clocks", maxClockGapMs/1000)
 	case running != nil:
 		s.phase, s.waiting = meta.PhaseCheckpoint, fmt.Sprintf("checkpoint %d is running", running.Number)

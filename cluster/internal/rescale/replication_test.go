@@ -6,10 +6,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/keelstate/keelstate/broadcast"
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/ttl"
 )
 
 func replication(n int) Intent { return Intent{Kind: meta.OperationReplication, Replication: n} }
@@ -249,4 +251,18 @@ func (k *kit) randomStep(rnd *rand.Rand, kinds []string) (txn broadcast.Txn) {
 		})
 	}
 	return txn
+}
+
+func TestMergeOfShardsWhoseClocksAreFarApartIsRefused(t *testing.T) {
+	k := newKit(t, 2, "", "", "")
+	k.load[2] = ShardFacts{ClockAhead: time.Hour}
+	merge := Intent{Kind: meta.OperationMerge, Shard: 1, Other: 2}
+	if _, err := k.plan(merge); err != nil {
+		t.Fatalf("without a TTL: %v", err)
+	}
+	txn, _, _, err := meta.DeclareTxn(k.view(), meta.Declaration{Keyspace: "k", Name: "v", Kind: "value", KeyType: "string", TTL: ttl.Config{Ms: 1000}}, func(*meta.Declaration) error { return nil })
+	k.commit(txn, err)
+	if _, err := k.plan(merge); err == nil || !strings.Contains(err.Error(), "differ by 1h") {
+		t.Fatalf("with a TTL: %v", err)
+	}
 }

@@ -2,6 +2,7 @@ package rescale
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/internal/base"
@@ -97,6 +98,8 @@ type ShardFacts struct {
 	Ops float64
 	// Settling says that Bytes still reflects an earlier range.
 	Settling bool
+	// ClockAhead is how far the shard's clock is ahead of its nodes' clocks.
+	ClockAhead time.Duration
 	// Voting are the nodes whose replica runs and votes.
 	Voting []base.NodeID
 }

@@ -2,6 +2,7 @@
 
 import { byId, el, show } from "./dom.js";
 import { NONE, count, duration, sum, time } from "./format.js";
+import { voting } from "./shards.js";
 
 const TONES = { healthy: "good", degraded: "warn", unavailable: "bad", "not initialized": "info", disconnected: "bad" };
 
@@ -21,13 +22,14 @@ export function showHealth(o) {
 
 /** @param {Problem} p */
 function problem(p) {
-  const card = el(p.critical ? "div.problem.critical" : "div.problem", el("h3", p.title), el("p", p.cause));
+  const kind = p.critical ? ".critical" : p.warning ? ".warning" : "";
+  const card = el(`div.problem${kind}`, el("h3", p.title), el("p", p.cause));
   if (p.remedy) card.append(el("small", p.remedy, " ", p.command ? el("code", p.command) : ""));
   return card;
 }
 
 /** @param {Overview} overview */
-export function showSummary({ nodes = [], groups = [], checkpoints = [], activity }) {
+export function showSummary({ nodes = [], groups = [], checkpoints = [], activity, replication }) {
   const shards = groups.slice(1);
   const now = activity.points?.at(-1);
   const seconds = activity.intervalMs / 1000;
@@ -35,6 +37,7 @@ export function showSummary({ nodes = [], groups = [], checkpoints = [], activit
   const figures = {
     "Nodes ready": `${nodes.filter((n) => !n.unreachable && !n.notReady).length} of ${nodes.length}`,
     "Shards with a leader": `${shards.filter((s) => s.leader).length} of ${shards.length}`,
+    "Under-replicated": `${shards.filter((s) => voting(s) < replication).length} of ${shards.length}`,
     "Keys written": now ? `${count(sum(now.writes) / seconds)}/s` : NONE,
     "Keys read": now ? `${count(sum(now.reads) / seconds)}/s` : NONE,
     "Write latency, p99": duration(now?.commit?.p99),

@@ -1,7 +1,7 @@
 // Shards by node. A shard has the same position in the row of every node.
 
 import { badge, el, show, table } from "./dom.js";
-import { NONE, bytes, count, duration, range, sum } from "./format.js";
+import { NONE, bytes, count, duration, range, sum, time } from "./format.js";
 
 /** With more groups than this, a cell shows only the number. */
 const MAX_WIDE_CELLS = 18;
@@ -9,16 +9,37 @@ const MAX_WIDE_CELLS = 18;
 const BEHIND_ENTRIES = 1000;
 
 /** @param {Overview} overview */
-export function showShards({ nodes = [], groups = [] }) {
+export function showShards({ nodes = [], groups = [], replication }) {
   show("nodes", ...nodes.map((node) => nodeRow(node, groups)));
   const rows = groups.map((g) => [
     g.name,
     g.hi ? range(g.lo, g.hi) : "metadata",
     g.hi ? bytes(Math.max(0, ...g.replicas.map((r) => r.bytes))) : NONE,
     g.leader || badge("bad", "none"),
+    voters(g, g.hi ? replication : g.replicas.filter((r) => r.voter).length),
     ...nodes.map((node) => describe(replicaOn(node, g))),
   ]);
-  show("shards", table(["Shard", "Key groups", "Stored", "Leader", ...nodes.map((n) => n.id)], rows));
+  show("shards", table(["Shard", "Key groups", "Stored", "Leader", "Voters", ...nodes.map((n) => n.id)], rows));
+}
+
+/** How many replicas of a group run and vote. @param {Group} group */
+export function voting(group) {
+  return group.replicas.filter((r) => r.votes).length;
+}
+
+/** @param {Group} group @param {number} wanted */
+function voters(group, wanted) {
+  const text = `${voting(group)} of ${wanted}`;
+  return voting(group) < wanted ? badge("warn", text) : text;
+}
+
+/** @param {ClusterNode} node */
+function resources({ diskFree = 0, diskSize, memoryUsed, memoryLimit, certificateLeftMs: left }) {
+  return [
+    diskSize ? `disk ${Math.round(100 * (1 - diskFree / diskSize))} %, ${bytes(diskFree)} free` : "",
+    memoryUsed ? `memory ${bytes(memoryUsed)}${memoryLimit ? ` of ${bytes(memoryLimit)}` : ""}` : "",
+    left ? (left < 0 ? "certificate expired" : `certificate expires in ${duration(left)}`) : "",
+  ].filter(Boolean).map((text) => el("small", text));
 }
 
 /** @param {ClusterNode} node @param {Group} group */
@@ -53,7 +74,10 @@ function nodeRow(node, groups) {
     const leads = shards.filter((g) => g.leader === node.id).length;
     const lag = Math.max(0, ...replicas.map((r) => r.lag));
     about.append(el("small", `leads ${leads} of ${replicas.length} · max lag ${count(lag)} · ${bytes(sum(replicas.map((r) => r.bytes)))}`));
+    about.append(...resources(node));
     about.title = `version ${node.version}, up for ${duration(node.uptimeMs)}`;
+  } else if (node.downMs) {
+    about.append(el("small", `down since ${time(Date.now() - node.downMs)} (${duration(node.downMs)})`));
   }
   const dense = groups.length > MAX_WIDE_CELLS;
   return el("div.node", about, el(dense ? "div.replicas.dense" : "div.replicas", ...groups.map((g) => cell(g, replicaOn(node, g), dense))));

@@ -1,0 +1,244 @@
+package cluster
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
+	"github.com/keelstate/keelstate/cluster/internal/rescale"
+	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/certs"
+	"github.com/keelstate/keelstate/internal/console"
+	"github.com/keelstate/keelstate/internal/zones"
+)
+
+// What the status and the console conclude from the metadata and the nodes' answers.
+
+const (
+	// fullDiskPercent is the use of a disk from which the status warns.
+	fullDiskPercent = 85
+	// clockTolerance is well above the time that the nodes' answers can be apart.
+	clockTolerance = 10 * time.Second
+	// stuckAfter is how long an operation may wait for one thing before the status names it.
+	stuckAfter = time.Minute
+)
+
+// diagnosis is a status with what else its findings depend on.
+type diagnosis struct {
+	*ClusterStatus
+	v      *meta.View
+	system ShardInfo
+	nowMs  uint64
+}
+
+// findings returns the shards with too few replicas, and the warnings.
+func (d diagnosis) findings() []console.Problem {
+	warnings := slices.Concat(d.lowReplication(), d.zoneRisks(), d.shardClocks(), d.nodeWarnings(), d.waitingOperations(), d.unfinishedUpgrade())
+	for i := range warnings {
+		warnings[i].Warning = true
+	}
+	return append(d.underReplicated(), warnings...)
+}
+
+func (d diagnosis) groups() []ShardInfo { return append([]ShardInfo{d.system}, d.Topology.Shards...) }
+
+func (d diagnosis) members() (nodes []*meta.Node) {
+	return slices.DeleteFunc(slices.Clone(d.v.Nodes()), func(n *meta.Node) bool { return n.State != meta.NodeMember })
+}
+
+// leaderless names the groups without a leader, and the way out if their majority is gone.
+func (d diagnosis) leaderless() (out []string, lostQuorum string) {
+	reported := reportedReplicas(d.ClusterStatus)
+	var stopped []string
+	var lost []base.NodeID
+	for _, g := range d.groups() {
+		if slices.ContainsFunc(slices.Collect(maps.Values(reported[g.ID])), func(s GroupStatus) bool { return s.State == "leader" }) {
+			continue
+		}
+		if g.ID == base.SystemGroup {
+			out = append(out, "the system group has no leader that can be reached, so no client can start and no operation can run")
+		} else {
+			out = append(out, fmt.Sprintf("shard %s has no leader that can be reached", g.ID))
+		}
+		if gone, voters := d.goneVoters(g, reported[g.ID]); voters > 0 && 2*(voters-len(gone)) <= voters {
+			stopped, lost = append(stopped, g.ID.String()), append(lost, gone...)
+		}
+	}
+	if len(stopped) == 0 {
+		return out, ""
+	}
+	slices.Sort(lost)
+	lost = slices.Compact(lost)
+	lostQuorum = fmt.Sprintf("there is no quorum in %s; start the nodes %v on their data directories, or, if those are lost for good, stop these nodes and run: %s",
+		console.ShortList(stopped), lost, rescale.RecoverCommand(lost))
+	return append(out, lostQuorum), lostQuorum
+}
+
+// goneVoters returns the voters of a group that are unreachable or damaged, and the number of all.
+func (d diagnosis) goneVoters(g ShardInfo, reported map[base.NodeID]GroupStatus) (gone []base.NodeID, voters int) {
+	for _, r := range g.Replicas {
+		if !r.Voter {
+			continue
+		}
+		if voters++; d.Unreachable[r.Node] != "" || reported[r.Node].Damage != "" {
+			gone = append(gone, r.Node)
+		}
+	}
+	return gone, voters
+}
+
+func (d diagnosis) underReplicated() (out []console.Problem) {
+	want := d.v.Cluster().Replication
+	short := map[int][]string{}
+	for _, rec := range d.v.Shards() {
+		if have := len(rec.Voters()); have < want {
+			short[have] = append(short[have], rec.ID.String())
+		}
+	}
+	p := console.Problem{Title: "Under-replicated shards", Remedy: "Add the missing replicas with:", Command: fmt.Sprintf("keelctl cluster set-replication %d", want)}
+	running := d.v.RunningRescales()
+	switch i := slices.IndexFunc(running, func(r *meta.Rescale) bool { return r.Kind == meta.OperationReplication }); {
+	case i >= 0:
+		p.Remedy, p.Command = "They are being added; follow that with:", fmt.Sprintf("keelctl operation watch %d", running[i].ID)
+	case len(d.members()) < want:
+		p.Remedy = fmt.Sprintf("Only %d nodes can take replicas. Add nodes (keelctl node add) or undo a drain (keelctl node drain ID --undo), then run:", len(d.members()))
+	case d.v.Version() < meta.Version4:
+		p.Remedy = "Finalize the upgrade (keelctl cluster upgrade finalize), then run:"
+	}
+	for _, have := range slices.Sorted(maps.Keys(short)) {
+		p.Cause = fmt.Sprintf("only %d of %d replicas exist of %s", have, want, console.ShortList(short[have]))
+		out = append(out, p)
+	}
+	return out
+}
+
+func (d diagnosis) lowReplication() []console.Problem {
+	have, nodes := d.v.Cluster().Replication, len(d.members())
+	if have >= meta.DefaultReplication || nodes < meta.DefaultReplication {
+		return nil
+	}
+	cause := "each shard has one replica, so the loss of one node stops its shards and the loss of one disk loses their data"
+	if have == 2 {
+		cause = "each shard has two replicas, so it stops when either of their nodes is down"
+	}
+	return []console.Problem{{Title: "No fault tolerance", Cause: cause, Remedy: fmt.Sprintf("There are %d nodes, so run:", nodes), Command: "keelctl cluster set-replication 3"}}
+}
+
+// zoneRisks names the zones whose loss would stop a group that survives the loss of any one node.
+func (d diagnosis) zoneRisks() (out []console.Problem) {
+	used := map[string]bool{}
+	for _, n := range d.members() {
+		used[n.Zone] = true
+	}
+	exposed := map[string][]string{}
+	for _, g := range d.groups() {
+		var in []string
+		for _, r := range g.Replicas {
+			if rec := d.v.Node(r.Node); rec != nil && r.Voter {
+				in = append(in, rec.Zone)
+			}
+		}
+		if zone := zones.Critical(in); zone != "" && len(in) > 2 && len(used) > 1 {
+			exposed[zone] = append(exposed[zone], g.ID.String())
+		}
+	}
+	for _, zone := range slices.Sorted(maps.Keys(exposed)) {
+		out = append(out, console.Problem{Title: "A zone holds too many voters",
+			Cause:  fmt.Sprintf("the loss of zone %q would leave no quorum in %s", zone, console.ShortList(exposed[zone])),
+			Remedy: "Use an odd replication and nodes in at least three zones, then run:", Command: "keelctl cluster rebalance"})
+	}
+	return out
+}
+
+func (d diagnosis) shardClocks() (out []console.Problem) {
+	var ahead, behind []string
+	var most, least time.Duration
+	for _, ns := range d.Nodes {
+		for _, g := range ns.Groups {
+			if g.ClockAhead > raftgroup.FarOff {
+				ahead, most = append(ahead, g.Group.String()), max(most, g.ClockAhead)
+			} else if g.ClockAhead < -raftgroup.FarOff {
+				behind, least = append(behind, g.Group.String()), min(least, g.ClockAhead)
+			}
+		}
+	}
+	if len(ahead) > 0 {
+		out = append(out, console.Problem{Title: "Shard clock far ahead",
+			Cause:  fmt.Sprintf("the clock of %s is up to %v ahead of the nodes' clocks, which can prevent merges", console.ShortList(ahead), most.Round(time.Second)),
+			Remedy: `Correct the nodes' clocks if they are behind. Otherwise see "Clocks that were far ahead" in docs/ttl.md.`})
+	}
+	if len(behind) > 0 {
+		out = append(out, console.Problem{Title: "Node clocks have jumped forward",
+			Cause:  fmt.Sprintf("the nodes' clocks are up to %v ahead of the clock of %s", -least.Round(time.Second), console.ShortList(behind)),
+			Remedy: "If they are wrong, correct them before you restart a node: a new leader would expire values by them."})
+	}
+	return out
+}
+
+func (d diagnosis) nodeWarnings() (out []console.Problem) {
+	for _, ns := range d.Nodes {
+		r, id := ns.Resources, ns.Node.ID
+		if certs.NeedsRenewal(r.CertificateLeft, r.CertificateLifetime) {
+			out = append(out, console.Problem{Title: "Certificate expires soon",
+				Cause:  fmt.Sprintf("the certificate of node %s, or its CA, expires in %v", id, r.CertificateLeft.Round(time.Second)),
+				Remedy: "Replace the files in its --certs-dir (keelctl certs node --overwrite, or your CA); it needs no restart."})
+		}
+		if used := r.DiskSize - r.DiskFree; r.DiskSize > 0 && used/fullDiskPercent > r.DiskSize/100 {
+			out = append(out, console.Problem{Title: "Disk almost full", Cause: fmt.Sprintf("the disk of node %s is %.0f %% full", id, 100*float64(used)/float64(r.DiskSize)),
+				Remedy: "Enlarge it, or add a node and run:", Command: "keelctl cluster rebalance"})
+		}
+		if off := time.Duration(int64(r.ClockMs)-int64(d.nowMs)) * time.Millisecond; r.ClockMs != 0 && off.Abs() > clockTolerance {
+			out = append(out, console.Problem{Title: "Clocks differ",
+				Cause:  fmt.Sprintf("the clocks of the nodes %s and %s differ by %v", id, d.Topology.AnsweredBy, off.Abs().Round(time.Second)),
+				Remedy: "Fix their time synchronization."})
+		}
+	}
+	return out
+}
+
+func (d diagnosis) waitingOperations() (out []console.Problem) {
+	for _, op := range d.v.RunningRescales() {
+		if op.Error != "" && d.nowMs > op.UpdatedMs+uint64(stuckAfter.Milliseconds()) {
+			out = append(out, console.Problem{Title: "An operation is waiting", Cause: fmt.Sprintf("operation %d (%s) is waiting: %s", op.ID, op.Kind, op.Error),
+				Remedy: "Follow it with:", Command: fmt.Sprintf("keelctl operation watch %d", op.ID)})
+		}
+	}
+	return out
+}
+
+func (d diagnosis) unfinishedUpgrade() []console.Problem {
+	next := d.v.Version() + 1
+	if len(d.Nodes) == 0 || len(d.Unreachable) > 0 || slices.ContainsFunc(d.Nodes, func(ns NodeStatus) bool { return !ns.Supports.has(next) }) {
+		return nil
+	}
+	return []console.Problem{{Title: "Upgrade not finalized", Cause: fmt.Sprintf("every node supports a newer cluster version than %d", d.v.Version()),
+		Remedy: "When you no longer need to downgrade, run:", Command: "keelctl cluster upgrade finalize"}}
+}
+
+// sentence is a finding as the status words it.
+func sentence(p console.Problem) string {
+	return strings.TrimSuffix(strings.TrimSpace(fmt.Sprintf("%s. %s %s", p.Cause, p.Remedy, p.Command)), ".")
+}
+
+// silentFor returns how long ago any node that answers last heard from each that does not.
+// If none has since it started, that is the longest uptime.
+func silentFor(s *ClusterStatus) map[base.NodeID]time.Duration {
+	out := map[base.NodeID]time.Duration{}
+	for node := range s.Unreachable {
+		var heard []time.Duration
+		for _, ns := range s.Nodes {
+			if ago, ok := ns.HeardAgo[node]; ok {
+				heard = append(heard, ago)
+			}
+			out[node] = max(out[node], ns.Uptime)
+		}
+		if len(heard) > 0 {
+			out[node] = slices.Min(heard)
+		}
+	}
+	return out
+}
