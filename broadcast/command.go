@@ -30,6 +30,8 @@ const (
 	CommandTxn     CommandKind = 1
 	CommandTick    CommandKind = 2
 	CommandCompact CommandKind = 3
+	// CommandSkip raises the revision without a change. It needs cluster version 4.
+	CommandSkip CommandKind = 4
 )
 
 // ConditionKind says what a condition compares. The numbers are frozen.
@@ -119,6 +121,8 @@ type Command struct {
 	Then       []Op
 	// Compact is the revision up to which history is dropped.
 	Compact base.Revision
+	// Skip is the revision that the map has at least after a CommandSkip.
+	Skip base.Revision
 }
 
 // validate checks the limits that hold for encoder and decoder alike.

@@ -28,7 +28,7 @@
 //	BC1  Determinism: equal logs give equal states; WriteSnapshot of two equal
 //	     states gives equal bytes.
 //	BC2  The revision grows by exactly one with each command that changed the
-//	     map, and by nothing else. A tick, a compaction, a failed condition, a
+//	     map, and otherwise only by a skip. A tick, a compaction, a failed condition, a
 //	     refused command, a delete of what is absent leave it. Putting the
 //	     value that is already there is a change.
 //	BC3  The system clock is the maximum of all stamps applied; it never goes

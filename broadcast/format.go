@@ -13,6 +13,7 @@ import (
 const (
 	commandMagic      = "KSYC"
 	commandVersion    = 1
+	skipVersion       = 2 // of CommandSkip, and of no other kind
 	commandHeaderLen  = 8
 	commandTrailerLen = 4
 )
@@ -44,13 +45,30 @@ func EncodeCompact(rev base.Revision) []byte {
 	return b
 }
 
+// EncodeSkip returns the bytes of a command that raises the revision to rev, so that
+// revisions which a lost history gave out are not given again. It drops the history.
+func EncodeSkip(rev base.Revision) []byte {
+	b, err := encodeCommand(&Command{Kind: CommandSkip, Skip: rev})
+	if err != nil {
+		panic("broadcast: a skip that cannot be encoded: " + err.Error())
+	}
+	return b
+}
+
+func versionOf(kind CommandKind) uint16 {
+	if kind == CommandSkip {
+		return skipVersion
+	}
+	return commandVersion
+}
+
 func encodeCommand(c *Command) ([]byte, error) {
 	if err := c.validate(); err != nil {
 		return nil, err
 	}
 	b := make([]byte, 0, sizeHint(c))
 	b = append(b, commandMagic...)
-	b = binary.LittleEndian.AppendUint16(b, commandVersion)
+	b = binary.LittleEndian.AppendUint16(b, versionOf(c.Kind))
 	b = append(b, byte(c.Kind), 0)
 	switch c.Kind {
 	case CommandTxn:
@@ -67,6 +85,8 @@ func encodeCommand(c *Command) ([]byte, error) {
 		b = binary.AppendUvarint(b, c.Stamp)
 	case CommandCompact:
 		b = binary.AppendUvarint(b, uint64(c.Compact))
+	case CommandSkip:
+		b = binary.AppendUvarint(b, uint64(c.Skip))
 	default:
 		return nil, base.Invalid("kind", fmt.Sprintf("unknown kind %d", c.Kind))
 	}
@@ -125,8 +145,8 @@ func DecodeCommand(b []byte) (*Command, error) {
 	if len(b) < commandHeaderLen+commandTrailerLen || string(b[:4]) != commandMagic {
 		return nil, fmt.Errorf("reading a system command of %d bytes: no header: %w", len(b), base.ErrCorrupt)
 	}
-	if v := binary.LittleEndian.Uint16(b[4:]); v != commandVersion {
-		return nil, fmt.Errorf("reading a system command of version %d, this build knows %d: %w", v, commandVersion, base.ErrFormatVersion)
+	if v := binary.LittleEndian.Uint16(b[4:]); v != versionOf(CommandKind(b[6])) {
+		return nil, fmt.Errorf("reading a system command of version %d, this build knows %d: %w", v, versionOf(CommandKind(b[6])), base.ErrFormatVersion)
 	}
 	body := b[:len(b)-commandTrailerLen]
 	if crc32.Checksum(body, castagnoli) != binary.LittleEndian.Uint32(b[len(body):]) {
@@ -146,6 +166,8 @@ func DecodeCommand(b []byte) (*Command, error) {
 		c.Stamp = r.uvarint()
 	case CommandCompact:
 		c.Compact = base.Revision(r.uvarint())
+	case CommandSkip:
+		c.Skip = base.Revision(r.uvarint())
 	default:
 		return nil, base.Invalid("kind", fmt.Sprintf("unknown kind %d", c.Kind))
 	}

@@ -142,6 +142,7 @@ func TestCommandLimitsAreRefusedByEncoderAndDecoder(t *testing.T) {
 }
 
 func FuzzDecodeCommand(f *testing.F) {
+	f.Add(EncodeSkip(1 << 32))
 	for _, b := range goldenCommands(f) {
 		f.Add(b)
 	}

@@ -16,8 +16,10 @@ import (
 
 // The snapshot format, frozen; docs/formats/system-snapshot.md has the table.
 const (
-	snapshotMagic     = "KSYS"
-	snapshotVersion   = 1
+	snapshotMagic   = "KSYS"
+	snapshotVersion = 1
+	// skippedVersion differs only in a revision above the index, which a skip causes.
+	skippedVersion    = 2
 	snapshotHeaderLen = 4 + 2 + 2 + 5*8 + 4
 	// snapshotBlockTarget is the size at which the writer ends a block.
 	snapshotBlockTarget = 256 << 10
@@ -68,9 +70,16 @@ func (s *Snapshot) Write(w io.Writer) error {
 	return nil
 }
 
+func (s *Snapshot) formatVersion() uint16 {
+	if uint64(s.revision) > s.index {
+		return skippedVersion
+	}
+	return snapshotVersion
+}
+
 func (s *Snapshot) appendHeader(b []byte) []byte {
 	b = append(b, snapshotMagic...)
-	b = binary.LittleEndian.AppendUint16(b, snapshotVersion)
+	b = binary.LittleEndian.AppendUint16(b, s.formatVersion())
 	b = binary.LittleEndian.AppendUint16(b, 0)
 	for _, v := range []uint64{s.index, uint64(s.revision), s.clock, uint64(s.compacted), uint64(s.tree.Len())} {
 		b = binary.LittleEndian.AppendUint64(b, v)
@@ -180,8 +189,9 @@ func (d *snapshotReader) header() (*Snapshot, uint64, error) {
 	if string(b[:4]) != snapshotMagic {
 		return nil, 0, fmt.Errorf("no system snapshot: %w", base.ErrCorrupt)
 	}
-	if v := binary.LittleEndian.Uint16(b[4:]); v != snapshotVersion {
-		return nil, 0, fmt.Errorf("version %d, this build knows %d: %w", v, snapshotVersion, base.ErrFormatVersion)
+	version := binary.LittleEndian.Uint16(b[4:])
+	if version != snapshotVersion && version != skippedVersion {
+		return nil, 0, fmt.Errorf("version %d, this build knows up to %d: %w", version, skippedVersion, base.ErrFormatVersion)
 	}
 	d.add(b)
 	if b, err = d.next(snapshotHeaderLen - 6); err != nil {
@@ -198,7 +208,7 @@ func (d *snapshotReader) header() (*Snapshot, uint64, error) {
 		tree: btree.NewMap[string, *Entry](treeDegree), index: word(0),
 		revision: base.Revision(word(1)), clock: word(2), compacted: base.Revision(word(3)),
 	}
-	if body[0] != 0 || body[1] != 0 || s.compacted > s.revision || uint64(s.revision) > s.index {
+	if body[0] != 0 || body[1] != 0 || s.compacted > s.revision || version != s.formatVersion() {
 		return nil, 0, fmt.Errorf("impossible header: %w", base.ErrCorrupt)
 	}
 	return s, word(4), nil

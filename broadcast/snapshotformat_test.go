@@ -147,6 +147,7 @@ func TestWriteSnapshotReportsEveryWriteError(t *testing.T) {
 func FuzzReadSnapshot(f *testing.F) {
 	f.Add(snapshotBytes(f, New(Options{})))
 	f.Add(snapshotBytes(f, goldenStore(f)))
+	f.Add(snapshotBytes(f, skippedStore(f)))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		v, err := ReadSnapshot(bytes.NewReader(b))
 		if err != nil {

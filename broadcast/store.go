@@ -137,6 +137,8 @@ func (s *Store) Apply(index uint64, cmd []byte) (Result, error) {
 		s.publish(&next, nil)
 		return res, fmt.Errorf("applying system command at index %d: %w", index, err)
 	}
+	next.revision = max(old.revision, c.Skip)
+	res.Revision = next.revision
 	next.clock = max(old.clock, c.Stamp)
 	next.compacted = max(old.compacted, c.Compact)
 	res.Clock = next.clock
@@ -247,6 +249,8 @@ func (s *Store) publish(next *Snapshot, events []Event) {
 	s.view.Store(next)
 	if len(events) > 0 {
 		s.mu.history.add(Batch{Revision: next.revision, Events: events}, &s.opts)
+	} else if next.revision > s.mu.history.last() { // a skip
+		s.mu.history = history{floor: next.revision}
 	}
 	s.mu.history.dropThrough(next.compacted)
 	s.wakeLocked()
