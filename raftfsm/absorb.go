@@ -38,7 +38,7 @@ func (c *core) thaw(attempt uint64) {
 // included, so that all replicas hand over the same state at any later index (RF15).
 func (m *Machine) answerFrozen(c *Command, out *Outcome) (answered bool) {
 	switch c.Kind {
-	case CommandFreeze, CommandThaw, CommandHashMark:
+	case CommandFreeze, CommandThaw, CommandHashMark, CommandRenew:
 		return false
 	case CommandTermStart: // a new leader must be able to thaw the shard
 	case CommandWrite:
@@ -53,16 +53,24 @@ func (m *Machine) answerFrozen(c *Command, out *Outcome) (answered bool) {
 	return true
 }
 
+// absorbs reports whether the entry changes the shard, and why it is refused if it is.
+func (c *core) absorbs(a Absorb) (bool, error) {
+	switch {
+	case c.rollback.fence != 0:
+		return false, c.fenced()
+	case a.Epoch == c.epoch && a.Range.Hi == c.rng.Hi:
+		return false, nil // proposed twice
+	case a.Epoch <= c.epoch || a.Range.Lo != c.rng.Hi || !validRange(a.Range, c.m):
+		return false, operationConflict("the shard has %s in epoch %d and cannot absorb %s for epoch %d", c.rng, c.epoch, a.Range, a.Epoch)
+	}
+	return true, nil
+}
+
 // applyAbsorb replaces the store by the merged one. An error stops the machine.
 func (m *Machine) applyAbsorb(e *Entry, a Absorb, out *Outcome) error {
-	switch c := &m.core; {
-	case c.rollback.fence != 0:
-		out.Err = c.fenced()
-		return nil
-	case a.Epoch == c.epoch && a.Range.Hi == c.rng.Hi:
-		return nil // proposed twice
-	case a.Epoch <= c.epoch || a.Range.Lo != c.rng.Hi || !validRange(a.Range, c.m):
-		out.Err = operationConflict("the shard has %s in epoch %d and cannot absorb %s for epoch %d", c.rng, c.epoch, a.Range, a.Epoch)
+	switch due, refusal := m.core.absorbs(a); {
+	case !due:
+		out.Err = refusal
 		return nil
 	case m.opts.OnAbsorb == nil:
 		return fmt.Errorf("absorbing %s: its state is not here: %w", a.Right, base.ErrDamaged)

@@ -98,6 +98,8 @@ func (m *Machine) applyCommand(e *Entry, c *Command, out *Outcome) error {
 		m.core.thaw(c.Attempt)
 	case CommandAbsorb:
 		return m.applyAbsorb(e, c.Absorb, out)
+	case CommandRenew:
+		m.applyRenew(c.Renew)
 	case CommandWrite:
 		return m.applyWrite(c, out)
 	case CommandTermStart, CommandTick:

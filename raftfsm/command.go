@@ -52,11 +52,13 @@ const (
 	CommandThaw CommandKind = 17
 	// CommandAbsorb adds the frozen right shard to the left one.
 	CommandAbsorb CommandKind = 18
+	// CommandRenew takes a shard, with all its data, into the incarnation of a recovery.
+	CommandRenew CommandKind = 19
 )
 
 func (k CommandKind) String() string {
 	names := [...]string{"", "init", "write", "term-start", "tick", "declare", "drop", "forget", "hash-mark", "barrier", "fence", "rollback", "reopen", "declare-ttl", "expiry",
-		"split", "freeze", "thaw", "absorb"}
+		"split", "freeze", "thaw", "absorb", "renew"}
 	if k == 0 || int(k) >= len(names) {
 		return "unknown"
 	}
@@ -129,6 +131,7 @@ type Command struct {
 	Expiry   Expiry
 	Split    Split
 	Absorb   Absorb
+	Renew    Renew
 	// Attempt numbers an attempt to merge (Freeze, Thaw).
 	Attempt uint64
 

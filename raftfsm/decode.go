@@ -74,6 +74,8 @@ func (c *Command) body(r *reader) {
 		c.Attempt = readNumber(r, "attempt")
 	case CommandAbsorb:
 		c.Absorb = readAbsorb(r)
+	case CommandRenew:
+		c.Renew = readRenew(r)
 	case CommandDrop:
 		for n := r.count("drops", MaxCommandItems); n > 0 && r.err == nil; n-- {
 			c.Drops = append(c.Drops, engine.FamilyID(r.u32("state id")))

@@ -83,6 +83,7 @@ func samples(t failer) []sample {
 		{"write-timed", encodeWrite(t, 1, 2, request(timed, state.Mutation{State: listID, Op: state.OpWatermark, Timestamp: 300}))},
 		{"declare-ttl", raftfsm.AppendDeclare(nil, expiring)},
 		{"split", raftfsm.AppendSplit(nil, raftfsm.Split{Epoch: 300, At: 200, Child: 9})},
+		{"renew", raftfsm.AppendRenew(nil, raftfsm.Renew{Incarnation: 100_001, Epoch: 302, Revision: 1 << 33})},
 		{"freeze", raftfsm.AppendFreeze(nil, 1<<33)},
 		{"thaw", raftfsm.AppendThaw(nil, 1<<33)},
 		{"absorb", raftfsm.AppendAbsorb(nil, raftfsm.Absorb{Attempt: 1 << 33, Right: 9, Range: keygroup.Range{Lo: 200, Hi: 256}, Epoch: 301})},
@@ -111,6 +112,8 @@ func encodeCommand(c *raftfsm.Command) ([]byte, error) {
 		return raftfsm.AppendTick(nil, c.StampMs), nil
 	case raftfsm.CommandSplit:
 		return raftfsm.AppendSplit(nil, c.Split), nil
+	case raftfsm.CommandRenew:
+		return raftfsm.AppendRenew(nil, c.Renew), nil
 	case raftfsm.CommandFreeze:
 		return raftfsm.AppendFreeze(nil, c.Attempt), nil
 	case raftfsm.CommandThaw:
@@ -182,6 +185,8 @@ func describe(c *raftfsm.Command) string {
 		fmt.Fprintf(&b, "rollback %+v\n", c.Rollback)
 	case raftfsm.CommandReopen:
 		fmt.Fprintf(&b, "reopen %+v\n", c.Reopen)
+	case raftfsm.CommandRenew:
+		fmt.Fprintf(&b, "renew %+v\n", c.Renew)
 	case raftfsm.CommandSplit, raftfsm.CommandFreeze, raftfsm.CommandThaw, raftfsm.CommandAbsorb:
 		fmt.Fprintf(&b, "split %+v attempt %d absorb %+v\n", c.Split, c.Attempt, c.Absorb)
 	case raftfsm.CommandExpiry:

@@ -12,18 +12,25 @@ import (
 	"github.com/keelstate/keelstate/keygroup"
 )
 
+// splits reports whether the entry changes the shard, and why it is refused if it is.
+func (c *core) splits(s Split) (bool, error) {
+	switch {
+	case c.rollback.fence != 0:
+		return false, c.fenced()
+	case s.Epoch == c.epoch && s.At == c.rng.Hi:
+		return false, nil // proposed twice
+	case s.Epoch != c.epoch+1 || s.At <= c.rng.Lo || s.At >= c.rng.Hi:
+		return false, operationConflict("the shard has %s in epoch %d and cannot be split at %d for epoch %d", c.rng, c.epoch, s.At, s.Epoch)
+	}
+	return true, nil
+}
+
 // applySplit keeps the lower half of the range. The child's copy is durable before the
 // parent changes, so a crash at any point leaves the upper half in one of them (RF14).
 func (m *Machine) applySplit(index uint64, s Split, out *Outcome) error {
 	c := &m.core
-	switch {
-	case c.rollback.fence != 0:
-		out.Err = c.fenced()
-		return nil
-	case s.Epoch == c.epoch && s.At == c.rng.Hi:
-		return nil // proposed twice
-	case s.Epoch != c.epoch+1 || s.At <= c.rng.Lo || s.At >= c.rng.Hi:
-		out.Err = operationConflict("the shard has %s in epoch %d and cannot be split at %d for epoch %d", c.rng, c.epoch, s.At, s.Epoch)
+	if due, refusal := c.splits(s); !due {
+		out.Err = refusal
 		return nil
 	}
 	if err := m.commit(); err != nil {
