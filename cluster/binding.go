@@ -74,6 +74,9 @@ func (n *Node) noteRemoved() {
 	}
 	n.logger.Warn("the node stops serving", "reason", whyRemoved(n.opts.NodeID))
 	n.transport.Mute(true)
+	if err := n.changeIdentity(func(id *Identity) { id.Removed = true }); err != nil {
+		n.logger.Warn("recording the removal in the data directory", "error", err)
+	}
 	n.poke()
 }
 

@@ -344,3 +344,10 @@ func (n *Node) Demote(g base.GroupID, node base.NodeID) {
 		r.Raft.DemoteVoter(raft.ServerID(base.MakeReplicaID(node, 1)), 0, time.Second)
 	}
 }
+
+// MuteGroup stops the Raft traffic of the node's replica of a group.
+func (n *Node) MuteGroup(g base.GroupID) {
+	if group := n.groupForPoll(g); group != nil {
+		group.Wire.Mute(true)
+	}
+}

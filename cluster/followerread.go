@@ -43,6 +43,9 @@ func (r *replica) replicaView(ctx context.Context, route Route) (*raftfsm.ReadVi
 			return nil, err
 		}
 	}
+	if err := r.checkRecovered(route); err != nil {
+		return nil, err
+	}
 	return r.machine.ReadView(route.Epoch, route.Incarnation)
 }
 

@@ -54,6 +54,9 @@ type Identity struct {
 	// Founding is what `cluster init` was asked for, kept on the founding node
 	// until the cluster's record holds it.
 	Founding *FoundSpec `json:"founding,omitempty"`
+	// Removed says that the node has learned of its removal. Removed nodes that restart
+	// together could otherwise serve as the cluster that they remember.
+	Removed bool `json:"removed,omitempty"`
 	// History is the boot history as of the latest start, for when its own file is
 	// lost.
 	History ancestry.History `json:"history,omitzero"`

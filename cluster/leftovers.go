@@ -40,8 +40,8 @@ func (n *Node) findLeftovers(v *meta.View) {
 	}
 }
 
-// removeLeftover stops a shard's replica, if it runs, and deletes its log and files.
-func (n *Node) removeLeftover(id base.GroupID) error {
+// stopLeftover stops a shard's replica, if it runs.
+func (n *Node) stopLeftover(id base.GroupID) error {
 	if err := n.system.Load().Note(); err != nil { // no restart may know less
 		return err
 	}
@@ -53,6 +53,15 @@ func (n *Node) removeLeftover(id base.GroupID) error {
 		if err := r.close(); err != nil {
 			n.logger.Warn("closing a replica that has left", "group", id.String(), "error", err)
 		}
+	}
+	return nil
+}
+
+// removeLeftover stops a shard's replica and deletes its log and files, unless a recovery
+// may still need them.
+func (n *Node) removeLeftover(v *meta.View, id base.GroupID) error {
+	if err := n.stopLeftover(id); err != nil || v.RunningRecovery() != nil {
+		return err
 	}
 	if st, known := n.log.Group(id).State(); known && !st.Tombstoned {
 		if err := n.log.Tombstone(id); err != nil {

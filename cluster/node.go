@@ -15,6 +15,7 @@ import (
 
 	"github.com/keelstate/keelstate/cluster/internal/backup"
 	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
+	"github.com/keelstate/keelstate/cluster/internal/recovery"
 	"github.com/keelstate/keelstate/cluster/internal/system"
 	"github.com/keelstate/keelstate/cluster/raftlog"
 	"github.com/keelstate/keelstate/cluster/transport"
@@ -58,6 +59,7 @@ type Node struct {
 
 	disk      diskWatch
 	backup    *backup.Manager
+	recovery  *recovery.Manager
 	restores  restorePlans
 	addresses addressBook
 	leaders   leaderTable
@@ -103,6 +105,7 @@ func New(o Options) (*Node, error) {
 	n.changes.init()
 	n.leaders.init()
 	n.backup = n.newBackup()
+	n.recovery = n.newRecovery()
 	ok := false
 	defer func() {
 		if !ok {
@@ -132,6 +135,9 @@ func New(o Options) (*Node, error) {
 	}
 	if err := n.boot(); err != nil {
 		return nil, err
+	}
+	if n.Identity().Removed {
+		n.noteRemoved()
 	}
 	ok = true
 	return n, nil
@@ -192,6 +198,7 @@ func (n *Node) Start() error {
 	n.spawn(n.pollSystemVoters)
 	n.spawn(func() { n.metrics.activity.Run(n.ctx) })
 	n.spawn(n.backup.CheckpointLoop)
+	n.spawn(func() { n.recovery.Run(n.ctx) })
 	return nil
 }
 

@@ -37,6 +37,7 @@ const (
 	methodActivity      = uint8(25)
 	methodUsage         = uint8(26)
 	methodMemory        = uint8(29)
+	methodRecovery      = uint8(32)
 )
 
 // answerPoll answers the term polls of other nodes from memory.
@@ -96,6 +97,7 @@ func (n *Node) openTransport() error {
 	t.Handle(methodIntroduce, n.witness.serve)
 	t.Handle(methodLockVersion, n.serveLockVersion)
 	t.Handle(methodRescale, n.serveRescale)
+	t.Handle(methodRecovery, n.recovery.Serve)
 	t.Handle(methodMemory, n.serveMemory)
 	t.Handle(methodExplain, n.serveExplain)
 	t.Handle(methodActivity, n.serveActivity)

@@ -67,11 +67,7 @@ func maxOpening() int { return max(4, runtime.GOMAXPROCS(0)) }
 // own, so that a replica that is slow to open holds up no other. Per shard there
 // is one at most; while it runs, newer records wait for the next look.
 func (n *Node) reconcileBeside(id base.GroupID) {
-	n.mu.Lock()
-	busy := n.mu.reconciling[id]
-	n.mu.reconciling[id] = true
-	n.mu.Unlock()
-	if busy {
+	if !n.claimShard(id) {
 		return
 	}
 	n.spawn(func() {
@@ -79,8 +75,10 @@ func (n *Node) reconcileBeside(id base.GroupID) {
 		select {
 		case n.opening <- struct{}{}:
 			// It may have waited for long: the newest record counts.
-			if v, err := n.metaView(); err == nil && n.leftOver(v, id) {
-				if err := n.removeLeftover(id); err != nil && n.ctx.Err() == nil {
+			if v, err := n.metaView(); err == nil && n.recovery.Holds(v) {
+				n.logger.Debug("a recovery is about to start; the replica stays as it is", "group", id.String())
+			} else if err == nil && n.leftOver(v, id) {
+				if err := n.removeLeftover(v, id); err != nil && n.ctx.Err() == nil {
 					n.logger.Error("removing a replica", "group", id.String(), "error", err)
 				}
 			} else if err == nil && v.Shard(id) != nil && n.ownsName(v) {
@@ -90,13 +88,26 @@ func (n *Node) reconcileBeside(id base.GroupID) {
 			<-n.opening
 		case <-n.ctx.Done():
 		}
-		n.mu.Lock()
-		delete(n.mu.reconciling, id)
-		n.mu.Unlock()
+		n.releaseShard(id)
 		if changed { // not after a failure: that waits for the next regular look
 			n.poke()
 		}
 	})
+}
+
+// claimShard gives one goroutine at a time the right to open or close a shard's replica.
+func (n *Node) claimShard(id base.GroupID) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	busy := n.mu.reconciling[id]
+	n.mu.reconciling[id] = true
+	return !busy
+}
+
+func (n *Node) releaseShard(id base.GroupID) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	delete(n.mu.reconciling, id)
 }
 
 // asks says whether a record asks this node, which is self in it, for anything:
@@ -159,7 +170,7 @@ func (n *Node) reconcileShard(rec *meta.Shard, self *meta.Replica) (changed bool
 	if r.Raft != nil {
 		r.Spawn(r.checkLoop)
 		r.Spawn(r.watchLag)
-		if rec.Origin != nil && rec.PreferredLeader == self.Node {
+		if (rec.Origin != nil || rec.Source != nil) && rec.PreferredLeader == self.Node {
 			r.Spawn(func() { r.Campaign(childTerm) })
 		}
 	}
@@ -269,6 +280,9 @@ func (r *replica) check(v *meta.View) {
 	if err != nil {
 		r.balanceSince = time.Time{}
 		return
+	}
+	if err := r.renew(v); err != nil {
+		r.Logger.Debug("entering the incarnation of a recovery", "error", err)
 	}
 	polled := r.PollMembers()
 	r.steerClock(o, polled)

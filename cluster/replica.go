@@ -92,16 +92,21 @@ const (
 	damagedFile = "DAMAGED"
 )
 
-// openReplica opens or creates the replica that rec gives to this node and
-// starts it. A replica that is found damaged is returned with its damage set
-// and is not started.
-func (n *Node) openReplica(rec *meta.Shard, self meta.Replica) (_ *replica, err error) {
+func (n *Node) newReplica(rec *meta.Shard, self meta.Replica) *replica {
 	r := &replica{node: n, generation: self.Generation, birth: rec.Birth, declaring: make(chan struct{}, 1),
 		movedIn: self.Role == meta.RoleLearner && self.Generation > n.Identity().Replicas[rec.ID],
 		ticking: make(chan struct{}, 1), Group: raftgroup.Group{ID: rec.ID, Replica: self.ReplicaID},
 		rng: keygroup.Range{Lo: keygroup.Group(rec.Lo), Hi: keygroup.Group(rec.Hi)},
 		dir: filepath.Join(n.shardDir(rec.ID), fmt.Sprintf("%d", self.Generation))}
 	r.backup = n.backup.NewShard(r, backup.ShardOptions{Group: &r.Group, Dir: r.dir, Birth: r.birth, Snapping: &r.snapping, KeptBytes: &r.keptBytes})
+	return r
+}
+
+// openReplica opens or creates the replica that rec gives to this node and
+// starts it. A replica that is found damaged is returned with its damage set
+// and is not started.
+func (n *Node) openReplica(rec *meta.Shard, self meta.Replica) (_ *replica, err error) {
+	r := n.newReplica(rec, self)
 	existed := n.Identity().Replicas[rec.ID] >= self.Generation
 	if why := r.lost(rec.ID, existed); why != "" {
 		return r, r.markDamaged(rec.ID, self.ReplicaID, why)
@@ -133,6 +138,9 @@ func (n *Node) openReplica(rec *meta.Shard, self meta.Replica) (_ *replica, err 
 	if err == nil {
 		failpoint.Hit("cluster.replica.store-open")
 		err = r.backup.Seed(rec, self)
+	}
+	if err == nil {
+		err = r.seedFromSource(rec)
 	}
 	if err == nil {
 		err = r.checkRestart()
@@ -168,7 +176,10 @@ func (n *Node) openReplica(rec *meta.Shard, self meta.Replica) (_ *replica, err 
 // an empty log once; the others start empty and get everything from it. So there
 // is never more than one bootstrapped first entry (B24).
 func firstConfiguration(rec *meta.Shard, self meta.Replica) *raft.Configuration {
-	if rec.Seed != nil || rec.Origin != nil || rec.MaxGeneration > 1 || self.Generation != 1 || rec.Replicas[0].Node != self.Node {
+	if s := rec.Source; s != nil && s.Empty() && self.Generation == 1 {
+		return &raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(self.ReplicaID), Address: raft.ServerAddress(self.Node), Suffrage: raft.Voter}}}
+	}
+	if rec.Seed != nil || rec.Origin != nil || rec.Source != nil || rec.MaxGeneration > 1 || self.Generation != 1 || rec.Replicas[0].Node != self.Node {
 		return nil
 	}
 	c := &raft.Configuration{}

@@ -56,7 +56,8 @@ func (r *replica) initCommand() (raftfsm.Init, error) {
 	if rec == nil || c == nil {
 		return raftfsm.Init{}, base.ErrNotReady
 	}
-	return raftfsm.Init{Group: r.ID, Range: r.rng, M: c.KeyGroups, Epoch: rec.Epoch, Birth: rec.Birth, Incarnation: c.Incarnation}, nil
+	return raftfsm.Init{Group: r.ID, Range: r.rng, M: c.KeyGroups, Epoch: rec.Epoch, Birth: rec.Birth, Incarnation: c.Incarnation,
+		Sequence: c.Recovery.Sequence}, nil
 }
 
 // Command proposes one command of the leader's own and waits for its outcome, no
@@ -122,6 +123,9 @@ func (r *replica) admit(ctx context.Context, route Route, req *raftfsm.Request) 
 		return w, err
 	}
 	if _, err := r.Leading(); err != nil {
+		return w, err
+	}
+	if err := r.checkRecovered(route); err != nil {
 		return w, err
 	}
 	if err := r.machine.CheckIncarnation(req); err != nil {

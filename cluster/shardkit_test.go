@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/keelstate/keelstate/broadcast/meta"
@@ -31,11 +32,15 @@ func (m *members) topology() (top *cluster.Topology) {
 	return top
 }
 
-func (m *members) shardOfKey(top *cluster.Topology, key string) cluster.ShardInfo {
+func (m *members) groupOfKey(top *cluster.Topology, key string) keygroup.Group {
 	hash, err := keygroup.HashCode(keygroup.String, []byte(key))
 	m.noError(err)
+	return keygroup.GroupOf(hash, top.KeyGroups)
+}
+
+func (m *members) shardOfKey(top *cluster.Topology, key string) cluster.ShardInfo {
 	for _, s := range top.Shards {
-		if s.Range.Contains(keygroup.GroupOf(hash, top.KeyGroups)) {
+		if s.Range.Contains(m.groupOfKey(top, key)) {
 			return s
 		}
 	}
@@ -108,11 +113,15 @@ func (m *members) wantAll(want uint64) {
 // reshape runs an operation and returns as soon as it is done.
 func (m *members) reshape(req cluster.RescaleRequest) {
 	m.t.Helper()
-	id := fmt.Sprint(m.begin(req))
-	m.Eventually(req.Kind+" is done", func() error {
+	m.awaitPhase(m.begin(req), meta.PhaseDone, "")
+}
+
+func (m *members) awaitPhase(id uint64, phase, detail string) {
+	m.t.Helper()
+	m.Eventually(fmt.Sprintf("operation %d is in the phase %s", id, phase), func() error {
 		all, err := m.Node(m.via).Operations(m.ctx())
 		for _, op := range all {
-			if op.ID == id && op.Phase == meta.PhaseDone {
+			if op.ID == fmt.Sprint(id) && op.Phase == phase && strings.Contains(op.Error, detail) {
 				return nil
 			}
 		}

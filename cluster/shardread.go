@@ -38,6 +38,9 @@ func (r *replica) view(ctx context.Context, route Route) (*raftfsm.ReadView, err
 		return nil, err
 	}
 	r.metrics.readWaited(time.Since(start))
+	if err := r.checkRecovered(route); err != nil {
+		return nil, err
+	}
 	return r.machine.ReadView(route.Epoch, route.Incarnation)
 }
 

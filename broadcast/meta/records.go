@@ -21,6 +21,8 @@ type Cluster struct {
 	// FormatVersion is the newest format that nodes may write; it only grows.
 	FormatVersion int    `json:"format_version"`
 	CreatedMs     uint64 `json:"created_ms"`
+	// Recovery is the newest one, if there was any. It needs Version4.
+	Recovery ClusterRecovery `json:"recovery,omitzero"`
 
 	Revision base.Revision `json:"-"`
 }
@@ -98,6 +100,8 @@ type Shard struct {
 	Seed *ShardSeed `json:"seed,omitempty"`
 	// Origin is set if the shard was split off another. It needs VersionRescale.
 	Origin *ShardOrigin `json:"origin,omitempty"`
+	// Source is set if a recovery made the shard. It needs Version4.
+	Source *ShardSource `json:"source,omitempty"`
 
 	Revision base.Revision `json:"-"`
 }

@@ -159,6 +159,9 @@ func (v *View) ChangingRanges() *Rescale {
 
 // refuseDuringRescale keeps a rollback from starting while shards are being changed.
 func refuseDuringRescale(v *View) error {
+	if err := v.RefuseDuringRecovery(); err != nil {
+		return err
+	}
 	for _, r := range v.RunningRescales() {
 		if r.Kind != OperationAdd && r.Kind != OperationReplace {
 			return conflict("operation", fmt.Sprintf("operation %d (%s) is changing the shards; wait for it, or run: keelctl operation abort %d", r.ID, r.Kind, r.ID))

@@ -174,6 +174,7 @@ func mayImport() map[string][]string {
 		"cluster/internal/raftgroup":   {"internal", "cluster/internal/datadir", "cluster/raftlog", "cluster/transport", "broadcast/meta"},
 		"cluster/internal/system":      {"internal", "cluster/internal/datadir", "cluster/internal/raftgroup", "cluster/transport", "broadcast", "snapshot"},
 		"cluster/internal/backup":      {"internal", "cluster/internal/datadir", "cluster/internal/raftgroup", "cluster/internal/system", "cluster/checkpoint", "cluster/raftlog", "raftfsm", "engine", "keygroup", "broadcast", "snapshot", "objectstore"},
+		"cluster/internal/recovery":    {"internal", "cluster/internal/raftgroup", "cluster/internal/system", "cluster/internal/backup", "keygroup", "broadcast", "snapshot", "objectstore"},
 		"cluster/raftlog":              {"internal", "cluster/raftlog"},
 		"cluster/transport":            {"internal", "cluster/transport"},
 		"cluster/gossip":               {"internal", "cluster/gossip", "cluster"},

@@ -88,7 +88,7 @@ func unchanged(key string, rev base.Revision) broadcast.Condition {
 // space is the keys of one incarnation (NK4).
 type space base.Incarnation
 
-func liveSpace(v *meta.View) space { return space(v.Cluster().Incarnation) }
+func liveSpace(v *meta.View) space { return space(v.Cluster().ContentIncarnation()) }
 
 func (s space) head() string { return numbered(headPrefix, uint64(s)) }
 func (s space) data() string { return numbered(dataPrefix, uint64(s)) + "/" }

@@ -1,6 +1,7 @@
 package rescale
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -64,7 +65,7 @@ type planner struct {
 
 // NewPlan checks an intent against the cluster and changes nothing.
 func NewPlan(v *meta.View, nowMs uint64, facts *Facts, want Intent) (*Plan, error) {
-	if err := v.RequireVersion(meta.VersionRescale, "rescaling"); err != nil {
+	if err := cmp.Or(v.RequireVersion(meta.VersionRescale, "rescaling"), v.RefuseDuringRecovery()); err != nil {
 		return nil, err
 	}
 	if v.FoundingUnderWay() {
