@@ -85,6 +85,8 @@ var rules = map[string]rule{
 
 	"/keelstate.v1.CheckpointControl/CancelCheckpoint": admins | audited,
 
+	"/keelstate.v1.Recovery/RecoverCluster": admins | audited,
+
 	"/keelstate.v1.Rescale/StartRescale":   admins | audited,
 	"/keelstate.v1.Rescale/AbortOperation": admins | audited,
 }

@@ -181,6 +181,9 @@ func New(b Backend, o Options) (*Server, error) {
 	if m, ok := b.(maintainer); ok {
 		keelstatepb.RegisterMaintenanceServer(s.grpc, &maintenanceService{backend: m})
 	}
+	if r, ok := b.(recoverer); ok {
+		keelstatepb.RegisterRecoveryServer(s.grpc, &recoveryService{backend: r})
+	}
 	if t, ok := b.(tuner); ok {
 		keelstatepb.RegisterTuningServer(s.grpc, &tuningService{backend: t})
 	}

@@ -27,7 +27,7 @@ var slowCall = keel.AttemptTimeout(0)
 
 func (a *app) clusterCommand() *cobra.Command {
 	c := &cobra.Command{Use: "cluster", Short: "Initialize and inspect the cluster", Example: "  keelctl cluster status"}
-	c.AddCommand(a.clusterInit(), a.clusterStatus(), a.clusterUpgrade(), a.clusterRebalance(), a.clusterSetReplication())
+	c.AddCommand(a.clusterInit(), a.clusterStatus(), a.clusterUpgrade(), a.clusterRebalance(), a.clusterSetReplication(), a.clusterRecover())
 	return c
 }
 

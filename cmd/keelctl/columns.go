@@ -84,6 +84,7 @@ var columns = map[string]string{
 
 	"cluster upgrade status":   upgradeColumns,
 	"cluster upgrade finalize": upgradeColumns,
+	"cluster recover":          recoverColumns,
 	"node rejoin":              "node replicas",
 
 	"certs init":   "directory expires",

@@ -41,11 +41,15 @@ func (a *app) rescaleCommand(c *cobra.Command, kind string, fill func(req *keels
 		}
 		return a.rescale(cmd, req, f)
 	}
+	f.register(c)
+	return c
+}
+
+func (f *rescaleFlags) register(c *cobra.Command) {
 	c.Flags().BoolVar(&f.yes, "yes", false, "do not ask")
 	c.Flags().BoolVar(&f.dryRun, "dry-run", false, "print the plan, and change nothing")
 	c.Flags().BoolVar(&f.noWait, "no-wait", false, "return as soon as the operation has started")
 	c.Flags().DurationVar(&f.wait, "wait", 0, "the longest time to wait, 0 for as long as it takes or a --timeout that is given")
-	return c
 }
 
 func (a *app) rescale(cmd *cobra.Command, req *keelstatepb.RescaleRequest, f rescaleFlags) error {

@@ -79,5 +79,17 @@ func rescaleCommands(t *testing.T) map[string]string {
 		}
 		return nil
 	})
+
+	endpoint = c.Endpoints()[0]
+	expect(exitUsage, "--lost n2,n3", "cluster recover")
+	expect(exitNotFound, "keelctl node list", "cluster recover --lost n9 --dry-run")
+	expect(exitRefused, "is alive", "cluster recover --lost n2,n4 --yes")
+	c.Stop(1)
+	c.Stop(3)
+	expect(exitRefused, "n4 does not answer", "cluster recover --lost n2 --yes")
+	expect(exitDone, "RecoveryPlan", "cluster recover --lost n2,n4 --dry-run")
+	expect(exitUsage, "needs --yes", "cluster recover --lost n2,n4")
+	expect(exitDone, "keelctl node add", "cluster recover --lost n2,n4 --yes")
+	expect(exitDone, "nothing to recover", "cluster recover --lost n2,n4 --yes")
 	return printed
 }

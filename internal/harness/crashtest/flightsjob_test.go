@@ -93,6 +93,10 @@ func (j *flightsJob) finish() {
 	j.feed(j.t.Context(), len(j.rows), 0)
 	noError(j.t, j.input.Close())
 	noError(j.t, j.process.Wait())
+	j.checkReport()
+}
+
+func (j *flightsJob) checkReport() {
 	if out, err := exec.Command("diff", flightsData+"flights-20k-expected.csv", filepath.Join(j.dir, "report.csv")).CombinedOutput(); err != nil {
 		j.t.Errorf("the report of %s is wrong: %v\n%s", j.cmd.Path, err, out)
 	}
