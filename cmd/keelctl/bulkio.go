@@ -1,10 +1,8 @@
 package main
 
 import (
-	"bufio"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -111,29 +109,4 @@ func (a *app) openInput(ctx context.Context, path string) (*bulkInput, error) {
 		w.CloseWithError(cmp.Or(err, release()))
 	}()
 	return in, nil
-}
-
-func writeBuffered(out io.Writer, write func(io.Writer) error) error {
-	w := bufio.NewWriterSize(out, 64<<10)
-	if err := write(w); err != nil {
-		return err
-	}
-	return w.Flush()
-}
-
-// writeWhole gives a file its name only when it is complete.
-func writeWhole(path string, write func(io.Writer) error) error {
-	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*.partial")
-	if e, ok := errors.AsType[*os.PathError](err); ok {
-		return fmt.Errorf("cannot create a file in the directory %s: %w; create the directory or choose another", filepath.Dir(path), e.Err)
-	} else if err != nil {
-		return err
-	}
-	if err = cmp.Or(writeBuffered(f, write), f.Sync(), f.Close()); err == nil {
-		err = os.Rename(f.Name(), path)
-	}
-	if err != nil {
-		_ = os.Remove(f.Name()) // the first error is the one to report
-	}
-	return err
 }

@@ -1,20 +1,18 @@
 package main
 
 import (
-	"cmp"
-	"compress/gzip"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	keel "github.com/keelstate/keelstate/client"
 	"github.com/keelstate/keelstate/cmd/internal/bulk"
+	"github.com/keelstate/keelstate/cmd/internal/outfile"
 )
 
 type exportFlags struct {
@@ -47,7 +45,7 @@ An export is not a snapshot: stop the writers, or use a savepoint.`,
 			if err != nil {
 				return err
 			}
-			ex, names := &bulk.Exporter{Client: client, Patience: patience}, append(args, "", "")
+			ex, names := &bulk.Exporter{Source: bulk.Cluster(client), Patience: patience}, append(args, "", "")
 			if err := ex.Select(start, names[0], names[1]); err != nil {
 				return err
 			}
@@ -89,22 +87,14 @@ func (a *app) export(ctx context.Context, ex *bulk.Exporter, o exportFlags) (err
 			})
 			defer stop()
 		}
-		if ex.Out = w; strings.HasSuffix(o.file, ".gz") {
-			gz := gzip.NewWriter(w)
-			defer func() { err = cmp.Or(err, gz.Close()) }()
-			ex.Out = gz
-		}
+		ex.Out = w
 		if o.format != formatCSV {
 			return ex.JSONLines(ctx)
 		}
 		escaped, err = ex.CSV(ctx, o.verbatim)
 		return err
 	}
-	if o.file == "-" {
-		err = writeBuffered(a.stdout, write)
-	} else {
-		err = writeWhole(o.file, write)
-	}
+	err = outfile.Write(o.file, a.stdout, write)
 	if err == nil && escaped > 0 {
 		a.prose("note: cells escaped with a leading apostrophe: %d; keelctl import --text unescape restores them", escaped)
 	}

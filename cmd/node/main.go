@@ -16,9 +16,10 @@ import (
 
 // Exit codes (CN4).
 const (
-	exitFailed = 1
-	exitUsage  = 2
-	exitFatal  = 70
+	exitFailed  = 1
+	exitUsage   = 2
+	exitPartial = 3
+	exitFatal   = 70
 )
 
 // failpointsEnv arms failpoints in a build that has them (docs/failpoints.md).
@@ -72,6 +73,9 @@ func run(args, environ []string, stdout, stderr io.Writer) int {
 		fmt.Fprintln(stderr, "run with --help for usage")
 		return exitUsage
 	}
+	if errors.As(err, new(partialError)) {
+		return exitPartial
+	}
 	var disk diskError
 	if errors.As(err, &disk) {
 		fmt.Fprintf(stderr, "the disk under %s failed; look at the kernel's log and the disk before the node is started again. "+
@@ -113,6 +117,7 @@ it part of a cluster.`,
 	root.CompletionOptions.HiddenDefaultCmd = true
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usageError{err} })
 	register(root.Flags(), nodeSettings())
+	root.AddCommand(newExportCommand(environ))
 	root.AddCommand(newConfigCommand(environ), newDevCommand(), newVersionCommand(), newDebugCommand(environ), newAcceptDataLossCommand())
 	return root
 }

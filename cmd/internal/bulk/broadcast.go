@@ -39,7 +39,7 @@ func (ex *Exporter) broadcast(ctx context.Context, s keel.NonKeyedState) error {
 	ctx, cancel := step(ctx, ex.Patience)
 	defer cancel()
 	h := &broadcastHeading{s.Name, s.KeyType, s.ValueType}
-	entries, _, err := h.open(ex.Client).Entries(ctx, keel.Linearizable())
+	entries, err := ex.Source.Entries(ctx, s)
 	if err != nil || len(entries) == 0 { // only an entry can declare it
 		return err
 	}

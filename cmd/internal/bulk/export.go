@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -18,8 +17,10 @@ import (
 
 // Exporter writes the states that Select has chosen.
 type Exporter struct {
-	Client *keel.Client
+	Source Source
 	Out    io.Writer
+	// Lacks names the key groups that the source lacks, if any. An import repeats it.
+	Lacks string
 	// Patience bounds the wait for each record; 0 is no limit.
 	Patience time.Duration
 	// Exported counts records. Done of Total key groups are written, over all states.
@@ -33,16 +34,14 @@ type Exporter struct {
 
 // Select chooses one state, a keyspace, or with empty names all that the client may read.
 func (ex *Exporter) Select(ctx context.Context, keyspace, name string) (err error) {
-	if ex.keyed, err = ex.Client.States(ctx, keyspace); err != nil {
+	if ex.keyed, err = ex.Source.States(ctx, keyspace); err != nil {
 		return err
 	}
 	ex.keyed = slices.DeleteFunc(ex.keyed, func(d keel.Declaration) bool { return d.Name == markerState || name != "" && d.Name != name })
 	slices.SortFunc(ex.keyed, func(a, b keel.Declaration) int {
 		return cmp.Or(cmp.Compare(a.Keyspace, b.Keyspace), cmp.Compare(a.Name, b.Name))
 	})
-	// Before cluster version 2 there is no such state.
-	ex.nonKeyed, err = ex.Client.NonKeyedStates(ctx, "", keel.Linearizable())
-	if err != nil && !errors.Is(err, keel.ErrUnsupported) && !errors.Is(err, keel.ErrPrecondition) {
+	if ex.nonKeyed, err = ex.Source.NonKeyedStates(ctx); err != nil {
 		return err
 	}
 	ex.nonKeyed = slices.DeleteFunc(ex.nonKeyed, func(s keel.NonKeyedState) bool {
@@ -51,15 +50,14 @@ func (ex *Exporter) Select(ctx context.Context, keyspace, name string) (err erro
 	if keyspace != "" && len(ex.keyed)+len(ex.nonKeyed) == 0 {
 		return keel.NewError(keel.ErrUndeclared, keel.OutcomeNotApplied, keyspace+"/"+cmp.Or(name, "*"), "there is nothing to export; see keelctl state list")
 	}
-	topology, err := ex.Client.Topology(ctx)
-	ex.keyGroups = int(topology.GetKeyGroups())
+	ex.keyGroups, err = ex.Source.KeyGroups(ctx)
 	ex.Total.Store(int64(ex.keyGroups * len(ex.keyed)))
 	return err
 }
 
 // JSONLines writes the states with their declarations.
 func (ex *Exporter) JSONLines(ctx context.Context) error {
-	if err := ex.heading(heading{Keelstate: "export", Version: formatVersion}); err != nil {
+	if err := ex.heading(heading{Keelstate: "export", Version: formatVersion, Lacks: ex.Lacks}); err != nil {
 		return err
 	}
 	for _, d := range ex.keyed {
@@ -120,7 +118,7 @@ func (ex *Exporter) items(ctx context.Context, format itemFormat, d keel.Declara
 		cancel(keel.NewError(keel.ErrUnavailable, keel.OutcomeNotApplied, "", fmt.Sprintf("no record came for %v; see keelctl cluster status", patience)))
 	})
 	defer stalled.Stop()
-	err := ex.Client.Raw(d).Each(ctx, func(it keel.RawItem) error {
+	err := ex.Source.Each(ctx, d, func(it keel.RawItem) error {
 		stalled.Stop() // a slow reader of the output does not count
 		defer stalled.Reset(patience)
 		g, err := keygroup.GroupOfKey(d.KeyType, it.Key, ex.keyGroups)

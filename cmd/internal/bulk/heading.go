@@ -18,6 +18,7 @@ var headingFields = []string{"state", "broadcast", "operatorList", "end"}
 type heading struct {
 	Keelstate    string            `json:"keelstate,omitempty"`
 	Version      int               `json:"version,omitempty"`
+	Lacks        string            `json:"lacks,omitempty"`
 	State        *stateHeading     `json:"state,omitempty"`
 	Broadcast    *broadcastHeading `json:"broadcast,omitempty"`
 	OperatorList *operatorList     `json:"operatorList,omitempty"`
@@ -60,7 +61,7 @@ func (s *stateHeading) declaration() keel.Declaration {
 }
 
 // readVersion reads the first line of an export.
-func (r *jsonReader) readVersion() error {
+func (r *jsonReader) readVersion(note func(string)) error {
 	err := r.advance()
 	if r.line.Line == 0 {
 		return err
@@ -70,6 +71,9 @@ func (r *jsonReader) readVersion() error {
 	}
 	if version, _ := r.fields.get("version"); version != fmt.Sprint(formatVersion) {
 		return r.refuse(fmt.Errorf("this keelctl reads format version %d only; use the release that wrote the file", formatVersion))
+	}
+	if lacks, _ := r.fields.get("lacks"); lacks != "" {
+		note(fmt.Sprintf("the export is partial: it lacks key groups %.500q", strings.Trim(lacks, `"`)))
 	}
 	return r.advance()
 }

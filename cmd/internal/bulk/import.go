@@ -132,7 +132,7 @@ func (im *Importer) Export(ctx context.Context, in io.Reader, into string) error
 	}
 	im.needsEmpty = !im.Append
 	names := &renamer{into: into, seen: map[string]bool{}}
-	for err = r.readVersion(); err == nil; {
+	for err = r.readVersion(im.Note); err == nil; {
 		var h heading
 		if h, err = r.heading(); err != nil {
 			return err

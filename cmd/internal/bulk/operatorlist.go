@@ -40,16 +40,25 @@ func (c jsonCodec) Decode(b []byte) (json.RawMessage, error) {
 	return appendValue(nil, v), err
 }
 
-// read fills in the elements from the cluster.
-func (o *operatorList) read(ctx context.Context, c *keel.Client) error {
-	list, err := keel.OpenOperatorList(ctx, c, o.Name, jsonCodec{o.ValueType})
+func (c jsonCodec) decodeAll(elements [][]byte) (_ []json.RawMessage, err error) {
+	out := make([]json.RawMessage, len(elements))
+	for i := 0; i < len(out) && err == nil; i++ {
+		out[i], err = c.Decode(elements[i])
+	}
+	return out, err
+}
+
+// read fills in the elements.
+func (o *operatorList) read(ctx context.Context, from Source) error {
+	each, union, err := from.Subtasks(ctx, keel.NonKeyedState{Name: o.Name, Distribution: o.Distribution, ValueType: o.ValueType})
 	if err != nil {
 		return err
 	}
-	o.Subtasks = make([][]json.RawMessage, list.Parallelism())
+	codec := jsonCodec{o.ValueType}
+	o.Subtasks = make([][]json.RawMessage, len(each))
 	holders := map[string][]int{} // [i] is how many subtasks hold the element more than i times
 	for i := range o.Subtasks {
-		if o.Subtasks[i], err = list.Get(ctx, i); err != nil {
+		if o.Subtasks[i], err = codec.decodeAll(each[i]); err != nil {
 			return err
 		}
 		for e, n := range tally(o.Subtasks[i]) {
@@ -62,7 +71,7 @@ func (o *operatorList) read(ctx context.Context, c *keel.Client) error {
 	if o.Distribution != keel.Union {
 		return nil
 	}
-	all, err := list.All(ctx)
+	all, err := codec.decodeAll(union)
 	held, counted := tally(o.Subtasks...), tally(all)
 	for _, e := range all {
 		// Sharing an element takes all but one of its holders out of the count.
@@ -88,7 +97,7 @@ func (ex *Exporter) operatorList(ctx context.Context, s keel.NonKeyedState) erro
 	ctx, cancel := step(ctx, ex.Patience)
 	defer cancel()
 	o := &operatorList{Name: s.Name, Distribution: s.Distribution, ValueType: s.ValueType}
-	if err := o.read(ctx, ex.Client); err != nil {
+	if err := o.read(ctx, ex.Source); err != nil {
 		return err
 	}
 	ex.Exported.Add(1)
@@ -116,7 +125,7 @@ func (im *Importer) operatorList(ctx context.Context, o *operatorList) error {
 	ctx, cancel := step(ctx, im.Patience)
 	defer cancel()
 	old := &operatorList{Name: o.Name, ValueType: o.ValueType}
-	if err := cmp.Or(o.normalize(), old.read(ctx, im.Client)); err != nil && !errors.Is(err, keel.ErrUndeclared) {
+	if err := cmp.Or(o.normalize(), old.read(ctx, Cluster(im.Client))); err != nil && !errors.Is(err, keel.ErrUndeclared) {
 		return err
 	}
 	if slices.EqualFunc(old.Subtasks, o.Subtasks, sameElements) {

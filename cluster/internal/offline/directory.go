@@ -1,0 +1,234 @@
+package offline
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"syscall"
+
+	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/ancestry"
+	"github.com/keelstate/keelstate/cluster/internal/handover"
+	"github.com/keelstate/keelstate/cluster/internal/system"
+	"github.com/keelstate/keelstate/cluster/raftlog"
+	"github.com/keelstate/keelstate/engine/state"
+	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/nonkeyed"
+	"github.com/keelstate/keelstate/internal/vfs"
+	"github.com/keelstate/keelstate/snapshot"
+)
+
+// Directory is a node's data directory, as its identity describes it.
+type Directory struct {
+	Path             string
+	Node             base.NodeID
+	Cluster          base.ClusterID
+	Engine, RaftLog  string
+	SystemGeneration uint64
+	Replicas         map[base.GroupID]uint64
+	// Snapshot returns the newest snapshot in a replica's directory, its Raft index and
+	// the directory of its files. The manifest is nil if there is none.
+	Snapshot func(replicaDir string) (*snapshot.Manifest, uint64, string, error)
+}
+
+// node is an opened directory.
+type node struct {
+	Directory
+	reader *Reader
+	log    *raftlog.Log
+	view   *meta.View
+	// newest is the position of the last entry of its metadata.
+	newest position
+	// replicas are those opened so far; splits are the copies that their logs made for children.
+	replicas map[base.GroupID]*replica
+	splits   []*replica
+}
+
+// position orders logs as Raft does.
+type position struct{ term, index uint64 }
+
+func (p position) compare(q position) int {
+	return cmp.Or(cmp.Compare(p.term, q.term), cmp.Compare(p.index, q.index))
+}
+
+// Lock refuses the directory of a running node, and keeps a node from starting on it
+// until unlock. It creates no file, so it works on a read-only mount.
+func Lock(dir string) (unlock func() error, _ error) {
+	f, err := os.Open(filepath.Join(dir, "LOCK"))
+	if errors.Is(err, fs.ErrNotExist) {
+		return func() error { return nil }, nil
+	} else if err != nil {
+		return nil, err
+	}
+	if err = syscall.Flock(int(f.Fd()), syscall.LOCK_SH|syscall.LOCK_NB); errors.Is(err, syscall.EWOULDBLOCK) {
+		err = fmt.Errorf("a node is running on %s; stop it, or use keelctl export: %w", dir, base.ErrConflict)
+	}
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f.Close, nil
+}
+
+// OpenDirectories reads locked directories of one cluster. Each shard comes from the one
+// with its newest log. A node does not store which entries are committed, so all are applied.
+func OpenDirectories(ctx context.Context, dirs []Directory, convert Convert, o Options) (_ *Reader, err error) {
+	r, err := newReader(o, dirs[0].Engine)
+	if err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, r.Close())
+		}
+	}()
+	var nodes []*node
+	for _, d := range dirs {
+		n := &node{Directory: d, reader: r, replicas: map[base.GroupID]*replica{}}
+		if err := n.open(); err != nil {
+			return nil, fmt.Errorf("%s: %w", d.Path, err)
+		}
+		nodes = append(nodes, n)
+	}
+	v := slices.MaxFunc(nodes, func(a, b *node) int { return a.newest.compare(b.newest) }).view
+	if err := readable(v); err != nil {
+		return nil, err
+	}
+	var replicas []*replica
+	for _, n := range nodes {
+		replicas = append(replicas, n.openReplicas(ctx, v)...)
+	}
+	for _, rep := range replicas {
+		if rep.err != nil && !isDamage(rep.err) {
+			return nil, fmt.Errorf("%s: shard %s: %w", rep.node.Path, rep.id, rep.err)
+		}
+	}
+	r.KeyGroups = v.Cluster().KeyGroups
+	if err := r.choose(v, replicas); err != nil {
+		return nil, err
+	}
+	if err := errors.Join(r.declare(v.States(), convert), r.declareUnknown(v)); err != nil {
+		return nil, err
+	}
+	return r, r.readNonKeyed(nonkeyed.Sections(v))
+}
+
+// isDamage tells a fault of one replica's files from one of this run, such as a full disk.
+func isDamage(err error) bool {
+	return errors.Is(err, base.ErrCorrupt) || errors.Is(err, base.ErrDamaged) || errors.Is(err, base.ErrIdentity)
+}
+
+func readable(v *meta.View) error {
+	if v.Cluster() == nil || v.FoundingUnderWay() {
+		return fmt.Errorf("the node stopped before it had the metadata of an initialized cluster: %w", base.ErrDamaged)
+	}
+	if op := v.RunningRollback(); op != nil && op.Phase != meta.PhaseRollbackPrepare && op.Phase != meta.PhaseRollbackFence {
+		return fmt.Errorf("the cluster was being rolled back, so its shards do not agree; export checkpoint %d instead: %w", op.Checkpoint, base.ErrConflict)
+	}
+	return nil
+}
+
+// open reads the Raft log and the metadata.
+func (n *node) open() (err error) {
+	options := raftlog.Options{CacheBytes: -1, PreallocateBytes: -1}
+	if boots, err := ancestry.Load(vfs.OS, n.Path); err == nil && boots.Log == n.RaftLog {
+		options.Seal = raftlog.Seal{Log: boots.Log, Sequence: boots.Own.Head().LogSequence}
+	}
+	logDir, systemDir := n.reader.newDir(), n.reader.newDir()
+	if err := copyFiles(logDir, filepath.Join(n.Path, "raftlog")); err != nil {
+		return err
+	}
+	if n.log, err = raftlog.Open(logDir, options); err != nil {
+		return err
+	}
+	n.reader.close = append(n.reader.close, n.log.Close)
+	if n.log.ID() != n.RaftLog {
+		return fmt.Errorf("its Raft log is missing, or is that of another node: %w", base.ErrDamaged)
+	}
+	if err := copyFiles(systemDir, filepath.Join(n.Path, "system", strconv.FormatUint(n.SystemGeneration, 10))); err != nil {
+		return err
+	}
+	n.view, n.newest.term, n.newest.index, err = system.ReadStopped(systemDir, n.log.Group(base.SystemGroup))
+	return err
+}
+
+// copyFiles copies a directory tree. One that is missing is empty.
+func copyFiles(to, from string) error {
+	if _, err := os.Stat(from); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return os.CopyFS(to, readableOnly{os.DirFS(from)})
+}
+
+// readableOnly hides the lost+found of a volume, which only root may read.
+type readableOnly struct{ fs.FS }
+
+func (f readableOnly) ReadDir(name string) ([]fs.DirEntry, error) {
+	entries, err := fs.ReadDir(f.FS, name)
+	return slices.DeleteFunc(entries, func(e fs.DirEntry) bool { return e.Name() == "lost+found" }), err
+}
+
+func (n *node) shardDir(id base.GroupID) string {
+	return filepath.Join(n.Path, "groups", strconv.FormatUint(uint64(id), 10))
+}
+
+// openReplicas returns the node's replicas, and the halves that splits have left for
+// replicas that have not started.
+func (n *node) openReplicas(ctx context.Context, v *meta.View) (all []*replica) {
+	for _, id := range slices.Sorted(maps.Keys(n.Replicas)) {
+		if st, _ := n.log.Group(id).State(); !st.Tombstoned {
+			all = append(all, n.replica(ctx, id))
+		}
+	}
+	children := map[base.GroupID]int{}
+	for _, s := range v.Shards() {
+		children[s.ID] = s.Lo
+	}
+	for _, op := range v.RunningRescales() {
+		if op.Kind == meta.OperationSplit {
+			children[op.Right] = op.At
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(children)) {
+		if kept := filepath.Join(n.shardDir(id), "split"); handover.Kept(kept) {
+			n.splits = append(n.splits, n.child(id, children[id], kept))
+		}
+	}
+	for _, child := range n.splits {
+		if own := n.replicas[child.id]; n.Replicas[child.id] == 0 || n.Replicas[child.id] == 1 && own != nil && own.unstarted {
+			all = append(all, child)
+		}
+	}
+	return all
+}
+
+// declareUnknown adds the states that shards know and the metadata does not, because the
+// node's copy of it was behind.
+func (r *Reader) declareUnknown(v *meta.View) error {
+	known := map[uint32]bool{}
+	for _, d := range slices.Concat(v.States(), v.Dropped()) {
+		known[d.ID] = true
+	}
+	for _, p := range r.parts {
+		for _, d := range p.view.Declarations() {
+			if known[uint32(d.ID)] {
+				continue
+			}
+			known[uint32(d.ID)] = true
+			r.Notes = append(r.Notes, fmt.Sprintf("%s/%s is newer than the node's copy of the metadata, so a schema of it is not known", d.Keyspace, d.Name))
+			r.States = slices.DeleteFunc(r.States, func(old state.Declaration) bool {
+				return old.Keyspace == d.Keyspace && old.Name == d.Name && old.ID < d.ID
+			})
+			if err := r.addState(*d); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

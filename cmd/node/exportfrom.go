@@ -1,0 +1,132 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"github.com/keelstate/keelstate/cluster"
+	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/snapshot"
+)
+
+// exportSource is what --from names: data directories, or a checkpoint in a store.
+type exportSource struct {
+	dirs    []string
+	objects objects
+	name    string // of the checkpoint in the store
+}
+
+// checkpointName matches the end of a path that names a checkpoint below its store's root.
+var checkpointName = regexp.MustCompile(`(^|/)([^/]+/checkpoints/\d+|[0-9a-f]{32}/(latest|\d+))$`)
+
+func isDataDir(dir string) bool {
+	matches, _ := fs.Glob(os.DirFS(dir), cluster.IdentityFile+"*")
+	return len(matches) > 0
+}
+
+// locate finds the source. A URI or a path includes the store, and any other name is in c's.
+func locate(from []string, c *config) (s exportSource, err error) {
+	for _, dir := range from {
+		if dir = strings.TrimPrefix(dir, "file://"); isDataDir(dir) {
+			s.dirs = append(s.dirs, dir)
+		} else if _, err := os.ReadDir(dir); errors.Is(err, fs.ErrPermission) {
+			return s, fmt.Errorf("%w; run the export as the node's user", err)
+		} else if len(from) > 1 {
+			return s, usagef("--from: %s is not a data directory, and only those can be combined", dir)
+		}
+	}
+	if len(s.dirs) > 0 {
+		return s, nil
+	}
+	_, missing := os.Stat(from[0])
+	switch {
+	case strings.Contains(from[0], "://"):
+		if err := setObjectStore(c, from[0]); err != nil {
+			return s, usagef("--from: %w", err)
+		}
+	case missing != nil && c.objects.uri != "" && !filepath.IsAbs(from[0]):
+		return exportSource{objects: c.objects, name: from[0]}, nil
+	default:
+		if c.objects.dir, err = filepath.Abs(from[0]); err != nil {
+			return s, err
+		}
+		c.objects.uri = "file://" + c.objects.dir
+	}
+	s.objects = c.objects
+	root := &s.objects.s3.Prefix
+	if s.objects.dir != "" {
+		root = &s.objects.dir
+	}
+	if path.Base(*root) == "_metadata" {
+		*root = strings.TrimSuffix(strings.TrimSuffix(*root, "_metadata"), "/")
+	}
+	// A savepoint's folder is a store of its own.
+	if s.name = "_metadata"; checkpointName.MatchString(*root) {
+		m := checkpointName.FindStringSubmatch(*root)
+		*root, s.name = strings.TrimSuffix(*root, m[0]), m[2]
+	}
+	if c.objects.dir != "" {
+		*root = cmp.Or(*root, "/")
+	}
+	return s, nil
+}
+
+// contains says that writing to a path would change the source.
+func (s exportSource) contains(name string) bool {
+	resolved := func(name string) string {
+		name, _ = filepath.Abs(name)
+		target, err := filepath.EvalSymlinks(name)
+		if err != nil {
+			return name
+		}
+		return target
+	}
+	for _, dir := range s.dirs {
+		if within(resolved(name), resolved(dir)) {
+			return true
+		}
+	}
+	cluster, _, _ := strings.Cut(strings.TrimSuffix(s.name, "_metadata"), "/")
+	return s.objects.dir != "" && within(resolved(name), resolved(filepath.Join(s.objects.dir, cluster)))
+}
+
+func (s exportSource) open(ctx context.Context, o cluster.OfflineOptions) (*cluster.OfflineReader, error) {
+	if len(s.dirs) > 0 {
+		return cluster.ReadDirectories(ctx, s.dirs, o)
+	}
+	store, err := openToLook(s.objects)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = store.Close() }() // it was only read
+	key, err := snapshot.ResolveName(ctx, store, s.objects.uri, s.name)
+	if err != nil {
+		return nil, usagef("--from: %w", err)
+	}
+	return cluster.ReadCheckpoint(ctx, store, key, o)
+}
+
+// withRemedy adds what to do about a source that cannot be read.
+func (s exportSource) withRemedy(err error) error {
+	damaged := errors.Is(err, base.ErrCorrupt) || errors.Is(err, base.ErrDamaged)
+	switch {
+	case errors.Is(err, base.ErrFormatVersion):
+		return fmt.Errorf("%w; use the release that wrote it, or a newer one", err)
+	case damaged && len(s.dirs) > 0:
+		return fmt.Errorf("the data directory is damaged or incomplete: %w; export from another node's directory or from a checkpoint", err)
+	case damaged:
+		return fmt.Errorf("the backup is damaged: %w; copy it again or use another one; keelstate-node debug checkpoint verify --full lists all bad objects", err)
+	case errors.Is(err, base.ErrNotFound) && len(s.dirs) == 0:
+		return fmt.Errorf("the backup is missing or incomplete: %w; give a data directory or the uri that keelctl checkpoint show prints; "+
+			"a copy needs a savepoint's whole folder, or for a checkpoint the cluster's", err)
+	}
+	return err
+}
