@@ -25,6 +25,7 @@ import (
 	"github.com/keelstate/keelstate/engine/mem"
 	"github.com/keelstate/keelstate/engine/rocks"
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/proclimits"
 )
 
 // exportMemory is the budget of the engine that reads the copies.
@@ -110,6 +111,7 @@ func exportDriver(name string) (engine.Driver, error) {
 	if name == mem.Name {
 		return mem.NewDriver(), nil
 	}
+	rocks.LimitOpenFiles(engineFiles(proclimits.Read()))
 	return rocks.NewDriver(rocks.Options{MemoryBytes: exportMemory})
 }
 

@@ -62,7 +62,7 @@ func (p *program) errText() string {
 func launch(t *testing.T, tmp string, args ...string) *program {
 	t.Helper()
 	p := &program{t: t, cmd: exec.Command(os.Args[0], args...), stdout: make(chan string, 100), exited: make(chan struct{})}
-	p.cmd.Env = []string{asMain + "=1", "TMPDIR=" + tmp, "PATH=" + os.Getenv("PATH")}
+	p.cmd.Env = []string{asMain + "=1", "TMPDIR=" + tmp, "PATH=" + os.Getenv("PATH"), openFilesEnv + "=" + os.Getenv(openFilesEnv)}
 	p.cmd.Stderr = p
 	out, w, err := os.Pipe()
 	if err != nil {

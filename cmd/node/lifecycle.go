@@ -20,10 +20,12 @@ import (
 	"github.com/keelstate/keelstate/cluster"
 	"github.com/keelstate/keelstate/cluster/transport"
 	"github.com/keelstate/keelstate/engine"
+	"github.com/keelstate/keelstate/engine/rocks"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/certs"
 	"github.com/keelstate/keelstate/internal/connlimit"
 	"github.com/keelstate/keelstate/internal/memory"
+	"github.com/keelstate/keelstate/internal/proclimits"
 	"github.com/keelstate/keelstate/objectstore"
 )
 
@@ -68,6 +70,11 @@ func runNode(ctx context.Context, c *config, stderr io.Writer) error {
 // what was started is stopped again.
 func start(c *config, log *slog.Logger) (_ *process, err error) {
 	bridgeGRPCLog(log)
+	limits := proclimits.Read()
+	if err := c.fitLimits(limits, log); err != nil {
+		return nil, err
+	}
+	rocks.LimitOpenFiles(engineFiles(limits))
 	p := &process{conf: c, log: log, registry: newRegistry(), stop: make(chan struct{}), serving: make(chan error, 1)}
 	defer func() {
 		if err != nil {
@@ -136,7 +143,7 @@ func (p *process) startHTTP() error {
 	if err != nil {
 		return err
 	}
-	l = httpListener{l, connlimit.New(connlimit.Default(maxHTTPConnections), p.log), p.certs}
+	l = httpListener{l, connlimit.New(connlimit.Default(p.conf.maxHTTPConnections), p.log), p.certs}
 	p.observer = startObserver(l, p.registry, p.conf, p.clock, p.log)
 	return nil
 }
@@ -201,6 +208,11 @@ func (p *process) startNode() error {
 func (p *process) fatal(err error) {
 	if errors.Is(err, cluster.ErrStaleDirectory) { // the same code as when it is known at the start
 		p.log.Error("the data directory was refused; the process exits", "cause", err, "code", exitFailed)
+		exit(exitFailed)
+		return
+	}
+	if remedy := limitReached(err); remedy != "" {
+		p.log.Error("the process has reached a limit and exits; "+remedy, "cause", err, "code", exitFailed)
 		exit(exitFailed)
 		return
 	}

@@ -26,6 +26,7 @@ const (
 const failpointsEnv = envPrefix + "FAILPOINTS"
 
 func main() {
+	abortOnCrash()
 	os.Exit(run(os.Args[1:], os.Environ(), os.Stdout, os.Stderr))
 }
 
@@ -48,6 +49,9 @@ func (d diskError) Unwrap() error { return d.error }
 // asDiskError makes a failure of the disk a diskError. No space is none: that
 // can come back by itself.
 func asDiskError(err error, dir string) error {
+	if remedy := limitReached(err); remedy != "" {
+		return fmt.Errorf("%w; %s", err, remedy)
+	}
 	if err != nil && !errors.Is(err, syscall.ENOSPC) && (errors.Is(err, base.ErrDiskFailed) || errors.Is(err, syscall.EIO)) {
 		return diskError{err, dir}
 	}

@@ -61,6 +61,8 @@ type config struct {
 	checkpoints                                                  checkpoints
 	certsDir                                                     string
 	maxConnections, maxStreams                                   int
+	// maxHTTPConnections follows from the limit on open files.
+	maxHTTPConnections int
 	// quick shortens what a node that is alone need not wait for.
 	quick bool
 

@@ -179,6 +179,9 @@ func (d *Driver) claim(dir string) (string, error) {
 	if d.mu.inUse[abs] {
 		return "", fmt.Errorf("store %s is in use: %w", dir, base.ErrConflict)
 	}
+	if err := countStores(1); err != nil {
+		return "", err
+	}
 	d.mu.inUse[abs] = true
 	return abs, nil
 }
@@ -186,6 +189,9 @@ func (d *Driver) claim(dir string) (string, error) {
 func (d *Driver) release(abs string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if d.mu.inUse[abs] {
+		_ = countStores(-1) // only a further store is refused
+	}
 	delete(d.mu.inUse, abs)
 }
 

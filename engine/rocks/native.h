@@ -53,6 +53,9 @@ int64_t ks_live_objects(void);
 
 int ks_supports_compression(int type);
 
+// Bounds the descriptors that the SST files of all stores hold for reading.
+void ks_limit_table_files(size_t limit);
+
 // The block cache and the write buffer manager that all stores share.
 ks_driver* ks_driver_new(size_t cache_bytes, size_t write_buffer_bytes);
 void ks_driver_free(ks_driver* d);

@@ -13,7 +13,7 @@ namespace {
 
 class WithoutOptionsFiles : public rocksdb::FileSystemWrapper {
  public:
-  WithoutOptionsFiles() : FileSystemWrapper(rocksdb::FileSystem::Default()) {}
+  WithoutOptionsFiles() : FileSystemWrapper(NewFewDescriptors()) {}
 
   const char* Name() const override { return "keelstate.files"; }
 

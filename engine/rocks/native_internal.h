@@ -55,6 +55,9 @@ std::shared_ptr<rocksdb::Logger> NewLog(const std::string& dir);
 // The Env of all stores (native_env.cc).
 rocksdb::Env* StoreEnv();
 
+// The default file system, within the limit of ks_limit_table_files.
+std::shared_ptr<rocksdb::FileSystem> NewFewDescriptors();
+
 // Watch follows flushes and background errors. RocksDB 7.8 does not come back from
 // one as it was (DESIGN.md, Errors), so that the first stands as long as the
 // database is open.

@@ -34,7 +34,15 @@ var statusClasses = []struct {
 	{"Not implemented: ", base.ErrUnsupported},
 }
 
+// limitErrors are limits of the process. An I/O error ends with the text of its errno.
+var limitErrors = []syscall.Errno{syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.EFBIG}
+
 func classOf(status string) error {
+	for _, errno := range limitErrors {
+		if strings.HasPrefix(status, ioError) && strings.HasSuffix(strings.ToLower(status), ": "+errno.Error()) {
+			return errors.Join(base.ErrDiskFailed, errno) // the store has stopped all the same
+		}
+	}
 	for _, c := range statusClasses {
 		if strings.HasPrefix(status, c.prefix) {
 			return c.class
