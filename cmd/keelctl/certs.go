@@ -20,7 +20,7 @@ import (
 	"github.com/keelstate/keelstate/internal/hostport"
 )
 
-const certificateColumns = "name directory roles hosts expires"
+const certificateColumns = "name directory roles hosts expires serial"
 
 func (a *app) certsCommand() *cobra.Command {
 	c := &cobra.Command{
@@ -30,7 +30,7 @@ CA's directory (default "certs"), and KEELSTATE_CERTS_DIR is ignored. Each node 
 client gets a directory of its own below it, to use as its --certs-dir.`,
 		Example: "  keelctl certs init\n  keelctl certs node n1 --hosts n1.example.com\n  keelctl certs client root --admin\n  keelctl cluster status --certs-dir certs/root",
 	}
-	c.AddCommand(a.certsInit(), a.certsNode(), a.certsClient())
+	c.AddCommand(a.certsInit(), a.certsNode(), a.certsClient(), a.certsRevoke())
 	return c
 }
 
@@ -94,6 +94,7 @@ func (a *app) certsClient() *cobra.Command {
 	c.Flags().StringSliceVar(&r.id.Read, "read", nil, "keyspaces that the client may read")
 	c.Flags().StringSliceVar(&r.id.Write, "write", nil, "keyspaces that the client may read and write")
 	c.Flags().BoolVar(&r.id.Monitor, "monitor", false, "allow reading /metrics")
+	c.Flags().BoolVar(&r.id.Console, "console", false, "allow the read-only web console")
 	return c
 }
 
@@ -128,7 +129,7 @@ func (r *certificateRequest) check() error {
 	case !valid(name, 63, "/,= ") || name == "." || name == "..":
 		return fmt.Errorf("%.80q is not a valid name; use 1 to 63 printable characters without '/', ',', '=' or spaces", name)
 	case len(r.id.Roles()) == 0:
-		return errors.New("give the client a role: --admin, --read KEYSPACE, --write KEYSPACE or --monitor")
+		return errors.New("give the client a role: --admin, --read KEYSPACE, --write KEYSPACE, --monitor or --console")
 	case r.id.Node && len(r.hosts) == 0:
 		return errors.New("--hosts: give at least the host that the node advertises")
 	}
@@ -176,6 +177,11 @@ func (a *app) issue(caDir string, r *certificateRequest) error {
 	if err := ca.Issue(dir, r.id, expires, r.hosts...); err != nil {
 		return err
 	}
+	serial, err := certs.Serial(dir)
+	if err != nil {
+		return err
+	}
 	return a.printDone("Certificate", record{{Name: "name", Value: r.id.Name}, {Name: "directory", Value: dir},
-		{Name: "roles", Value: r.id.Roles()}, {Name: "hosts", Value: append([]string{}, r.hosts...)}, {Name: "expires", Value: expires.Format(time.RFC3339)}})
+		{Name: "roles", Value: r.id.Roles()}, {Name: "hosts", Value: append([]string{}, r.hosts...)}, {Name: "expires", Value: expires.Format(time.RFC3339)},
+		{Name: "serial", Value: serial}})
 }

@@ -13,7 +13,7 @@ import (
 func certsCommands(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	printed := map[string]string{}
-	for _, line := range []string{"certs init", "certs node n1", "certs client app --write a --read b,c"} {
+	for _, line := range []string{"certs init", "certs node n1", "certs client app --write a --read b,c", "certs revoke --serial 0a:1b"} {
 		args := strings.Fields(line)
 		code, stdout, stderr := keelctl("", append(args, "--certs-dir", dir, "-o", "json")...)
 		if code != exitDone {
@@ -46,6 +46,13 @@ func TestCertsCommands(t *testing.T) {
 		{"certs client x", exitUsage, "--admin"},
 		{"certs client x --read *", exitUsage, "wildcards"},
 		{"certs client x --admin --valid-for 0d", exitUsage, "--valid-for"},
+		{"certs client ann --console", exitDone, "console"},
+		{"certs revoke ann", exitDone, "every node"},
+		{"certs revoke anne", exitDone, "check the spelling"},
+		{"certs client ann --console --overwrite", exitFailed, "is revoked"},
+		{"certs revoke", exitUsage, "either NAME or --serial"},
+		{"certs revoke --serial xyz", exitUsage, "hexadecimal"},
+		{"certs revoke ann --certs-dir none", exitUsage, "CA's directory"},
 		{"state list --certs-dir certs", exitPermission, "keelctl certs client"},
 		{"state list --certs-dir certs/app --timeout 1m", exitPermission, "does not use TLS"},
 	} {

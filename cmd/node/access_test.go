@@ -27,7 +27,7 @@ const (
 	ownReaders       = "reader writer mixed"
 	anyWriters       = "writer mixed neighbor"
 	anyClients       = "reader " + anyWriters
-	allCallers       = untrustedCallers + " node monitor admin " + anyClients
+	allCallers       = untrustedCallers + " node monitor console admin " + anyClients
 
 	ownWrite = `mutations{state:1 op:MUTATION_OP_VALUE_PUT key:"k" value:"v"}`
 	ownRead  = `queries{state:1 kind:QUERY_KIND_GET key:"k"}`
@@ -38,6 +38,7 @@ const (
 var expectedAccess = []struct{ targets, request, allowed string }{
 	{"/livez /readyz Health.Check Health.List Health.Watch", "", allCallers},
 	{"/metrics", "", "monitor"},
+	{"/ /console/", "", "console"},
 	{"ServerReflection.ServerReflectionInfo Cluster.ListStates NonKeyed.List NonKeyed.WaitForRevision", "", anyClients},
 	{"Cluster.GetTopology Cluster.WatchTopology", "", anyClients + " node"},
 	{"Cluster.OpenSession Cluster.KeepAliveSession Cluster.CloseSession Checkpoints.ListParticipants Checkpoints.AwaitCheckpoint", "", anyWriters},

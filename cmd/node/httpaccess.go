@@ -14,7 +14,7 @@ import (
 
 const maxHTTPConnections = 512
 
-const sendCertificate = "give your browser or HTTP client a certificate from keelctl certs client --admin, or --monitor for /metrics"
+const sendCertificate = "give your browser or HTTP client a certificate from keelctl certs client --admin, or --monitor for /metrics, or --console for the console"
 
 // httpRule says who may use a route when TLS is on. A route without one is denied to all.
 type httpRule int
@@ -22,7 +22,7 @@ type httpRule int
 const (
 	forAnyone   httpRule = iota + 1
 	forMonitors          // and admins
-	forAdmins
+	forConsoles          // and admins
 	forAdminsAudited
 )
 
@@ -31,8 +31,8 @@ var httpRules = map[string]httpRule{
 	"/livez":               forAnyone,
 	"/readyz":              forAnyone,
 	"/metrics":             forMonitors,
-	"/":                    forAdmins,
-	"/console/":            forAdmins,
+	"/":                    forConsoles,
+	"/console/":            forConsoles,
 	clockPath:              forAdminsAudited,
 	"/debug/failpoints":    forAdminsAudited,
 	"/debug/pprof/":        forAdminsAudited,
@@ -92,9 +92,9 @@ func (m *router) authorize(w http.ResponseWriter, r *http.Request, rule httpRule
 		return deny(http.StatusUnauthorized, err.Error())
 	case rule == 0:
 		return deny(http.StatusForbidden, "this route has no access rule")
-	case rule == forMonitors && id.Monitor:
+	case rule == forMonitors && id.Monitor, rule == forConsoles && id.Console:
 	case !id.Admin:
-		return deny(http.StatusForbidden, fmt.Sprintf("%.64q may not use this route; use a certificate from keelctl certs client --admin, or --monitor for /metrics", id.Name))
+		return deny(http.StatusForbidden, fmt.Sprintf("%.64q may not use this route; use a certificate from keelctl certs client --admin, or --monitor for /metrics, or --console for the console", id.Name))
 	case rule == forAdminsAudited:
 		m.audit.Action(call, fmt.Sprintf("%.1000s", r.URL.RawQuery))
 	}

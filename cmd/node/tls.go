@@ -53,7 +53,7 @@ func (p *process) watchCerts() {
 		reported = fmt.Sprint(err)
 		if changed {
 			p.gossip.setKeys(p.certs.GossipKeys())
-			p.log.Info("certificates reloaded", "expires", p.certs.Expires())
+			p.log.Info("certificates reloaded", "expires", p.certs.Expires(), "revoked", p.certs.Revoked())
 		}
 		if issued, expires := p.certs.Validity(); certs.NeedsRenewal(time.Until(expires), expires.Sub(issued)) && time.Since(warned) > 24*time.Hour {
 			p.log.Warn("the node's certificate needs renewal; use keelctl certs node --overwrite, or your CA", "expires", p.certs.Expires())

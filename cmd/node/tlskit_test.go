@@ -42,7 +42,7 @@ func startSecureNode(t *testing.T, flags ...string) *secureNode {
 	noError(t, err)
 	n.ca, err = certs.Init(n.dir, later)
 	noError(t, err)
-	for _, id := range []certs.Identity{{Name: "node", Node: true}, {Name: "admin", Admin: true}, {Name: "monitor", Monitor: true},
+	for _, id := range []certs.Identity{{Name: "node", Node: true}, {Name: "admin", Admin: true}, {Name: "monitor", Monitor: true}, {Name: "console", Console: true},
 		{Name: "reader", Read: []string{"own"}}, {Name: "writer", Write: []string{"own"}}, {Name: "neighbor", Write: []string{"other"}},
 		{Name: "mixed", Read: []string{"own"}, Write: []string{"other"}}} {
 		noError(t, n.ca.Issue(n.path(id.Name), id, later, "127.0.0.1"))

@@ -77,6 +77,14 @@ func (a *Authority) Issue(dir string, id Identity, expires time.Time, hosts ...s
 		return fmt.Errorf("the certificate %w", err)
 	}
 	files := map[string][]byte{CAFile: a.bundle}
+	switch list, err := readRevoked(a.dir); {
+	case err != nil:
+		return err
+	case list.entries[nameEntry(id.Name)]:
+		return fmt.Errorf("the name %q is revoked; choose another, or remove its line from every %s", id.Name, RevokedFile)
+	case list.text != "":
+		files[RevokedFile] = []byte(list.text)
+	}
 	template := &x509.Certificate{Subject: pkix.Name{CommonName: id.Name}, URIs: id.uris(), NotAfter: expires,
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}
 	if id.Node {

@@ -16,8 +16,8 @@ import (
 // tlsHandshakeRecord is the first byte that a TLS client sends.
 const tlsHandshakeRecord = 0x16
 
-// Conn is a connection that knows its peer. Reads and writes fail once a trusted peer's
-// certificate has expired or its CA was removed.
+// Conn is a connection that knows its peer. A read or write closes it once a trusted
+// peer's certificate has expired or is revoked, or its CA was removed.
 //
 // Close closes the socket without a TLS alert, which could block on a peer that does not
 // read. Every protocol on top frames its own messages.
@@ -109,7 +109,11 @@ func (s *Store) Connect(ctx context.Context, nc net.Conn, host string, protocols
 }
 
 func (c *Conn) verify() error {
+	list := c.store.revoked.Load()
 	v, err := c.store.current.Load().verify(c.chain, c.usage)
+	if err == nil {
+		v.revoked, err = list, list.check(c.chain[0])
+	}
 	if err == nil {
 		c.peer.Store(v)
 	}
@@ -120,10 +124,15 @@ func (c *Conn) usable() error {
 	if err := c.handshake(); err != nil {
 		return err
 	}
-	if v := c.peer.Load(); v != nil && (v.against != c.store.current.Load() || time.Now().After(v.expires)) {
-		return c.verify()
+	v := c.peer.Load()
+	if v == nil || v.against == c.store.current.Load() && v.revoked == c.store.revoked.Load() && !time.Now().After(v.expires) {
+		return nil
 	}
-	return nil
+	err := c.verify()
+	if err != nil {
+		_ = c.Close() // wakes the other direction and the peer, which then connect again
+	}
+	return err
 }
 
 // Peer returns the identity that the peer proved in the handshake, or why it has none.

@@ -16,6 +16,8 @@ type Identity struct {
 	// Name is the node id or the client's name.
 	Name                 string
 	Node, Admin, Monitor bool
+	// Console allows the web console, which changes nothing and shows no keys or values.
+	Console bool
 	// Read and Write list keyspaces. Write includes read.
 	Read, Write []string
 }
@@ -51,6 +53,9 @@ func (id *Identity) uris() []*url.URL {
 	if id.Monitor {
 		add("monitor", "")
 	}
+	if id.Console {
+		add("console", "")
+	}
 	for _, keyspace := range id.Read {
 		add("read", "/"+keyspace)
 	}
@@ -84,6 +89,7 @@ func identityOf(c *x509.Certificate) (*Identity, error) {
 			id.Node = id.Node || u.Host == "node"
 			id.Admin = id.Admin || u.Host == "admin"
 			id.Monitor = id.Monitor || u.Host == "monitor"
+			id.Console = id.Console || u.Host == "console"
 		case u.Host == "read":
 			id.Read = append(id.Read, keyspace)
 		case u.Host == "write":

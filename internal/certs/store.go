@@ -44,6 +44,7 @@ type Store struct {
 	dir       string
 	node      *Node // nil for a client
 	current   atomic.Pointer[contents]
+	revoked   atomic.Pointer[revoked]
 	reloading sync.Mutex
 }
 
@@ -77,9 +78,26 @@ func (s *Store) Expires() time.Time { return s.current.Load().expires }
 func (s *Store) GossipKeys() [][]byte { return s.current.Load().gossipKeys }
 
 // Reload reads the directory again. After an error the previous contents stay in use.
+// The revocation list is read by itself, so that no other file can hold it up.
 func (s *Store) Reload() (changed bool, err error) {
 	s.reloading.Lock()
 	defer s.reloading.Unlock()
+	changed, err = s.reloadKeys()
+	list, invalid := readRevoked(s.dir)
+	if old := s.revoked.Load(); invalid == nil && (old == nil || old.text != list.text) {
+		s.revoked.Store(list)
+		changed = true
+	}
+	if err = errors.Join(err, invalid); err != nil {
+		return changed, err
+	}
+	return changed, list.check(s.current.Load().pair.Leaf)
+}
+
+// Revoked counts the entries of the revocation list.
+func (s *Store) Revoked() int { return len(s.revoked.Load().entries) }
+
+func (s *Store) reloadKeys() (changed bool, err error) {
 	names, command := []string{CAFile, CertFile, KeyFile}, "client"
 	if s.node != nil {
 		command = "node"

@@ -28,6 +28,7 @@ type verified struct {
 	expires  time.Time // the first expiry in the chain
 	issued   time.Time // the start of that certificate's validity
 	against  *contents
+	revoked  *revoked
 }
 
 func (c *contents) verify(chain []*x509.Certificate, usage x509.ExtKeyUsage) (*verified, error) {
