@@ -12,7 +12,7 @@ RUN apt-get update \
  && apt-get install -y --no-install-recommends ca-certificates curl librocksdb7.8 \
  && rm -rf /var/lib/apt/lists/* \
  && useradd --system --uid 7401 --home-dir /var/lib/keelstate keelstate \
- && install -d -o keelstate -g keelstate -m 0750 /var/lib/keelstate
+ && install -d -o keelstate -g keelstate -m 0750 /var/lib/keelstate /var/lib/keelstate-checkpoints
 COPY --from=build /src/bin/keelstate-node /src/bin/keelctl /usr/local/bin/
 USER keelstate
 VOLUME /var/lib/keelstate

@@ -1,7 +1,7 @@
-# Three nodes of a cluster and MinIO for its checkpoints, on one machine, to try
-# how it is to be set up. For use, give every node a machine of its own.
+# Three nodes of a cluster on one machine, to try how it is to be set up. For use, give
+# every node a machine of its own. Checkpoints go to a volume that the nodes share; for
+# S3, set the variables of x-environment before the first start.
 #
-#   export MINIO_ROOT_USER=keelstate MINIO_ROOT_PASSWORD=$(head -c 18 /dev/urandom | base64)
 #   docker compose -f deploy/compose.yaml up --build -d
 #   docker compose -f deploy/compose.yaml run --rm keelctl cluster status
 #   docker compose -f deploy/compose.yaml run --rm keelctl checkpoint create
@@ -26,9 +26,6 @@ x-node: &node
     interval: 5s
     timeout: 3s
     retries: 12
-  depends_on:
-    bucket:
-      condition: service_completed_successfully
 
 # The same for all nodes. The credentials are what the store's library looks for
 # itself; they are no settings.
@@ -40,11 +37,11 @@ x-environment: &environment
   KEELSTATE_HTTP_ADDR: 0.0.0.0:7431
   KEELSTATE_JOIN: n1:7421,n2:7421,n3:7421
   KEELSTATE_MEMORY: ${KEELSTATE_MEMORY:-512MiB}
-  KEELSTATE_OBJECT_STORE: s3://keelstate/checkpoints
-  KEELSTATE_OBJECT_STORE_ENDPOINT: http://minio:9000
-  KEELSTATE_OBJECT_STORE_PATH_STYLE: "true"
-  AWS_ACCESS_KEY_ID: ${MINIO_ROOT_USER:?choose a name}
-  AWS_SECRET_ACCESS_KEY: ${MINIO_ROOT_PASSWORD:?choose a password of at least 8 characters}
+  KEELSTATE_OBJECT_STORE: ${KEELSTATE_OBJECT_STORE:-file:///var/lib/keelstate-checkpoints}
+  KEELSTATE_OBJECT_STORE_ENDPOINT: ${KEELSTATE_OBJECT_STORE_ENDPOINT:-}
+  KEELSTATE_OBJECT_STORE_REGION: ${KEELSTATE_OBJECT_STORE_REGION:-}
+  AWS_ACCESS_KEY_ID: ${AWS_ACCESS_KEY_ID:-}
+  AWS_SECRET_ACCESS_KEY: ${AWS_SECRET_ACCESS_KEY:-}
 
 services:
   n1:
@@ -52,19 +49,19 @@ services:
     command: [--node-id, n1, --advertise-host, n1, --zone, a]
     environment: *environment
     ports: ["127.0.0.1:7401:7401", "127.0.0.1:7431:7431"]
-    volumes: ["n1:/var/lib/keelstate"]
+    volumes: ["n1:/var/lib/keelstate", "checkpoints:/var/lib/keelstate-checkpoints"]
   n2:
     <<: *node
     command: [--node-id, n2, --advertise-host, n2, --zone, b]
     environment: *environment
     ports: ["127.0.0.1:7402:7401", "127.0.0.1:7432:7431"]
-    volumes: ["n2:/var/lib/keelstate"]
+    volumes: ["n2:/var/lib/keelstate", "checkpoints:/var/lib/keelstate-checkpoints"]
   n3:
     <<: *node
     command: [--node-id, n3, --advertise-host, n3, --zone, c]
     environment: *environment
     ports: ["127.0.0.1:7403:7401", "127.0.0.1:7433:7431"]
-    volumes: ["n3:/var/lib/keelstate"]
+    volumes: ["n3:/var/lib/keelstate", "checkpoints:/var/lib/keelstate-checkpoints"]
 
   # Initializes the cluster. A second run changes nothing.
   init:
@@ -84,35 +81,8 @@ services:
     environment: {KEELSTATE_ENDPOINTS: "n1:7401,n2:7401,n3:7401"}
     profiles: [tools]
 
-  minio:
-    image: minio/minio:RELEASE.2025-09-07T16-13-09Z
-    command: [server, /data, --console-address, ":9001"]
-    restart: on-failure
-    environment: &minio
-      MINIO_ROOT_USER: ${MINIO_ROOT_USER:?choose a name}
-      MINIO_ROOT_PASSWORD: ${MINIO_ROOT_PASSWORD:?choose a password of at least 8 characters}
-    ports: ["127.0.0.1:9000:9000", "127.0.0.1:9001:9001"]
-    volumes: ["objects:/data"]
-    healthcheck:
-      test: [CMD, mc, ready, local]
-      interval: 5s
-      timeout: 3s
-      retries: 12
-
-  # Makes the bucket: a node never does.
-  bucket:
-    image: minio/mc:RELEASE.2025-08-13T08-35-41Z
-    environment: *minio
-    entrypoint: [/bin/sh, -ec]
-    command:
-      - |
-        mc alias set store http://minio:9000 "$$MINIO_ROOT_USER" "$$MINIO_ROOT_PASSWORD" >/dev/null
-        mc mb --ignore-existing store/keelstate
-    depends_on:
-      minio: {condition: service_healthy}
-
 volumes:
   n1:
   n2:
   n3:
-  objects:
+  checkpoints:

@@ -81,7 +81,7 @@ func composeNode(t *testing.T, name string, s composeService) *config {
 func TestCompose(t *testing.T) {
 	file := readCompose(t)
 	names := slices.Sorted(maps.Keys(file.Services))
-	if want := []string{"bucket", "init", "keelctl", "minio", "n1", "n2", "n3"}; !slices.Equal(names, want) {
+	if want := []string{"init", "keelctl", "n1", "n2", "n3"}; !slices.Equal(names, want) {
 		t.Fatalf("services %v, want %v", names, want)
 	}
 	mounted, published := map[string]string{}, map[string]string{}
@@ -92,7 +92,7 @@ func TestCompose(t *testing.T) {
 			if _, ok := file.Volumes[volume]; !ok {
 				t.Errorf("%s: volume %s is not declared", name, volume)
 			}
-			if other, taken := mounted[volume]; taken {
+			if other, taken := mounted[volume]; taken && volume != "checkpoints" {
 				t.Errorf("%s and %s share volume %s", name, other, volume)
 			}
 			mounted[volume] = name
@@ -118,7 +118,7 @@ func TestCompose(t *testing.T) {
 		}
 		for k, v := range s.Environment {
 			secret := strings.Contains(k, "PASSWORD") || strings.Contains(k, "SECRET") || strings.Contains(k, "ACCESS_KEY") || strings.Contains(k, "_USER")
-			if secret && !regexp.MustCompile(`^\$\{[A-Z_]+:\?[^}]+\}$`).MatchString(v) {
+			if secret && !regexp.MustCompile(`^\$\{[A-Z_]+:-\}$`).MatchString(v) {
 				t.Errorf("%s: %s has a value in the file: %q", name, k, v)
 			}
 		}
@@ -132,6 +132,9 @@ func TestCompose(t *testing.T) {
 func checkImage(t *testing.T, name string, s composeService) {
 	t.Helper()
 	image, tag, ok := strings.Cut(s.Image, ":")
+	if image != "keelstate" {
+		t.Errorf("%s: image %q is not built here, so it may cease to be published", name, s.Image)
+	}
 	if !ok || tag == "" || tag == "latest" {
 		t.Errorf("%s: image %q is not pinned", name, s.Image)
 	}
@@ -164,7 +167,7 @@ func checkComposeNodes(t *testing.T, file composeFile) {
 		members = append(members, name+"="+c.advertiseRaft)
 		endpoints = append(endpoints, c.advertiseGRPC)
 		seeds = append(seeds, c.advertiseGossip)
-		if len(s.Volumes) != 1 || !within(c.dataDir, strings.SplitN(s.Volumes[0], ":", 2)[1]) {
+		if len(s.Volumes) != 2 || !within(c.dataDir, strings.SplitN(s.Volumes[0], ":", 2)[1]) {
 			t.Errorf("%s: data in %s, volumes %v", name, c.dataDir, s.Volumes)
 		}
 		for i, want := range []string{port(c.grpcAddr), port(c.httpAddr)} {
@@ -175,13 +178,8 @@ func checkComposeNodes(t *testing.T, file composeFile) {
 		if want := "http://127.0.0.1:" + port(c.httpAddr) + "/livez"; !slices.Contains(s.Healthcheck.Test, want) {
 			t.Errorf("%s: the check %v does not ask %s", name, s.Healthcheck.Test, want)
 		}
-		endpoint := c.objects.s3.Endpoint
-		host, p, _ := strings.Cut(endpoint, ":")
-		if minio, ok := file.Services[host]; !ok || !slices.ContainsFunc(minio.Ports, func(v string) bool { return strings.HasSuffix(v, ":"+p) }) {
-			t.Errorf("%s: nobody serves objects at %s", name, endpoint)
-		}
-		if made := "store/" + c.objects.s3.Bucket + "\n"; !strings.Contains(strings.Join(file.Services["bucket"].Command, "\n"), made) {
-			t.Errorf("%s: nobody makes bucket %q", name, c.objects.s3.Bucket)
+		if !slices.Contains(s.Volumes, "checkpoints:"+c.objects.dir) {
+			t.Errorf("%s: checkpoints in %q, volumes %v", name, c.objects.uri, s.Volumes)
 		}
 		if got := strings.Join(c.join, ","); got != file.Services["n1"].Environment["KEELSTATE_JOIN"] {
 			t.Errorf("%s joins %s", name, got)
@@ -221,7 +219,7 @@ func TestDockerfile(t *testing.T) {
 	if want := "golang:" + string(version[1]) + "-bookworm"; bases[0][1] != want || bases[1][1] != "debian:bookworm-slim" {
 		t.Errorf("bases %v, want %s and debian:bookworm-slim", bases, want)
 	}
-	for _, want := range []string{"librocksdb7.8", "USER keelstate", `ENTRYPOINT ["keelstate-node"]`, "/src/bin/keelstate-node /src/bin/keelctl"} {
+	for _, want := range []string{"librocksdb7.8", "USER keelstate", " /var/lib/keelstate-checkpoints\n", `ENTRYPOINT ["keelstate-node"]`, "/src/bin/keelstate-node /src/bin/keelctl"} {
 		if !strings.Contains(string(raw), want) {
 			t.Errorf("it lacks %q", want)
 		}

@@ -24,9 +24,20 @@ init:
 
 tls:
   # A secret with ca.crt, gossip.key, and POD.crt and POD.key for each pod. Turns on TLS.
+  # It may also hold revoked.txt.
   nodesSecret: ""
   # A secret with an admin's ca.crt, tls.crt and tls.key, for the init job and the admin pod.
   adminSecret: ""
+  # Each pod has a secret POD-tls with ca.crt, tls.crt and tls.key, as cert-manager writes them.
+  # nodesSecret then needs only gossip.key. If it has a ca.crt, that is used instead.
+  podSecrets: false
+  # Has cert-manager issue those secrets and adminSecret, such as {name: keelstate-ca, kind: Issuer}.
+  issuerRef: {}
+  # How many of those secrets the pods mount. Changing it restarts them.
+  maxPods: 9
+
+# How long `helm upgrade` waits for a healthy cluster before it fails.
+healthCheckWait: 1m
 
 objectStore:
   # s3://bucket/prefix. Checkpoints need it.
@@ -48,6 +59,11 @@ clusterDomain: cluster.local
 terminationGracePeriodSeconds: 45
 # Set it to false to try the chart on fewer machines than replicas.
 onePodPerMachine: true
+# The label of the machines that gives each node its zone, such as topology.kubernetes.io/zone.
+# It adds a ClusterRole that may get nodes, and spreads the pods over the zones.
+zoneLabel: ""
+# These replace that spread. Without a labelSelector, a constraint selects the nodes' pods.
+topologySpreadConstraints: []
 serviceAccountName: ""
 podAnnotations: {}
 nodeSelector: {}

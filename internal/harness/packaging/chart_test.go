@@ -17,6 +17,7 @@ const (
 	statefulSet = "StatefulSet/ks"
 	initJob     = "Job/ks-init-1"
 	adminPod    = "Deployment/ks-admin"
+	healthCheck = "Job/ks-health-check"
 )
 
 func TestChartObjectsFitTogether(t *testing.T) {
@@ -38,6 +39,9 @@ func TestChartObjectsFitTogether(t *testing.T) {
 	scaled := render(t, "--is-upgrade", "--set=replicas=5")
 	if _, ok := scaled[initJob]; ok {
 		t.Error("an upgrade initializes the cluster again")
+	}
+	if _, ok := objects[healthCheck]; ok || scaled[healthCheck].Metadata.Annotations["helm.sh/hook"] != "pre-upgrade" {
+		t.Error("the health check must run before each upgrade, and not at the install")
 	}
 	if !reflect.DeepEqual(scaled[statefulSet].Spec.Template, set.Template) {
 		t.Error("scaling restarts the pods")
@@ -66,7 +70,10 @@ func TestChartValues(t *testing.T) {
 		"settings.repairAfter=1m":         "with hyphens",
 		"storage.size=20GB":               "such as 20Gi",
 		"ports.http=7401":                 "its own port",
-		"replicaCount=5":                  "not allowed",
+		"tls.podSecrets=true":             "gossip.key",
+		"tls.podSecrets=true,tls.nodesSecret=n,tls.adminSecret=a,replicas=10": "tls.maxPods",
+		"zoneLabel=z,settings.zone=a":                                         "remove one",
+		"replicaCount=5":                                                      "not allowed",
 	} {
 		if _, err := helm(t, "template", "--set="+value); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", value, err)
@@ -98,7 +105,7 @@ func TestChartRunsWithTLSAndObjectStore(t *testing.T) {
 }
 
 // runChart installs, restarts, scales up and scales down as docs/install.md says.
-func runChart(t *testing.T, p *pods, certsDir string, values ...string) (keelctl func(string)) {
+func runChart(t *testing.T, p *pods, certsDir string, values ...string) (keelctl func(string) string) {
 	addrs, err := procs.FreeAddrs(4)
 	check(t, err)
 	ports := map[string]string{}
@@ -107,10 +114,15 @@ func runChart(t *testing.T, p *pods, certsDir string, values ...string) (keelctl
 		values = append(values, "--set=ports."+name+"="+ports[name])
 	}
 	objects := render(t, values...)
-	keelctl = func(line string) {
+	keelctl = func(line string) string {
 		t.Helper()
-		_, err := output(p.command(objects[adminPod], "admin", "", strings.Fields("keelctl --timeout=3m "+line)...))
+		out, err := output(p.command(objects[adminPod], "admin", "", strings.Fields("keelctl --timeout=3m "+line)...))
 		check(t, err)
+		return out
+	}
+	upgrade := func(wait string) error {
+		_, err := output(p.command(render(t, append(values, "--is-upgrade", "--set=healthCheckWait="+wait)...)[healthCheck], "check", ""))
+		return err
 	}
 	set := objects[statefulSet]
 	node := set.Spec.Template.Spec.Containers[0]
@@ -132,9 +144,14 @@ func runChart(t *testing.T, p *pods, certsDir string, values ...string) (keelctl
 	for i := range set.Spec.Replicas {
 		p.nodes[i].Stop(45 * time.Second)
 		check(t, p.nodes[i].Wait())
+		if i == 0 && upgrade("2s") == nil {
+			t.Error("an upgrade may begin while a pod is down")
+		}
 		p.start(set, i)
 		p.await(node, i, node.Ready, http.StatusOK)
 	}
+
+	check(t, upgrade("2m"))
 
 	startEmpty(3)
 	keelctl("node add ks-3=ks-3.ks-nodes.prod.svc.cluster.local:" + ports["raft"])

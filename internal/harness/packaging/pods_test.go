@@ -21,14 +21,18 @@ import (
 // manifest holds the fields of the chart's objects that the tests use.
 type manifest struct {
 	Kind     string
-	Metadata struct{ Name string }
-	Spec     struct {
+	Metadata struct {
+		Name        string
+		Annotations map[string]string
+	}
+	Spec struct {
 		Replicas        int
 		ServiceName     string `yaml:"serviceName"`
 		Policy          string `yaml:"podManagementPolicy"`
 		PublishNotReady bool   `yaml:"publishNotReadyAddresses"`
 		MaxUnavailable  int    `yaml:"maxUnavailable"`
 		Selector        map[string]any
+		certificate     `yaml:",inline"`
 		Template        struct {
 			Metadata struct{ Labels map[string]any }
 			Spec     podSpec
@@ -36,7 +40,17 @@ type manifest struct {
 	}
 }
 
+// certificate is the spec of a cert-manager Certificate.
+type certificate struct {
+	Secret       string   `yaml:"secretName"`
+	Name         string   `yaml:"commonName"`
+	Hosts        []string `yaml:"dnsNames"`
+	URIs, Usages []string
+}
+
 type podSpec struct {
+	Init       []container      `yaml:"initContainers"`
+	Spread     []map[string]any `yaml:"topologySpreadConstraints"`
 	Containers []container
 	Volumes    []struct {
 		Name   string
@@ -94,6 +108,8 @@ type pods struct {
 	prefix, dir string
 	nodes       [4]*procs.Process
 	envSecrets  map[string][]string
+	// initEnv is what Kubernetes adds to the environment of an init container.
+	initEnv []string
 }
 
 func podName(i int) string { return fmt.Sprint("ks-", i) }
@@ -124,7 +140,7 @@ func (p *pods) command(m manifest, name, ip string, instead ...string) *exec.Cmd
 	for _, from := range c.EnvFrom {
 		cmd.Env = append(cmd.Env, p.envSecrets[from["secretRef"].Name]...)
 	}
-	fields := map[string]string{"metadata.name": name, "status.podIP": ip}
+	fields := map[string]string{"metadata.name": name, "status.podIP": ip, "spec.nodeName": "machine-of-" + name}
 	var variables []string
 	for _, e := range c.Env {
 		value := local.Replace(e.Value) + fields[e.From["fieldRef"]["fieldPath"]]
@@ -148,6 +164,14 @@ func (p *pods) log(i int) string { return p.dir + "/" + podName(i) + ".log" }
 
 func (p *pods) start(set manifest, i int) {
 	p.t.Helper()
+	for _, c := range set.Spec.Template.Spec.Init {
+		only := set
+		only.Spec.Template.Spec.Containers = []container{c}
+		cmd := p.command(only, podName(i), podIP(i))
+		cmd.Env = append(cmd.Env, p.initEnv...)
+		_, err := output(cmd)
+		check(p.t, err)
+	}
 	node, err := procs.StartLogged(p.command(set, podName(i), podIP(i)), p.log(i))
 	check(p.t, err)
 	p.t.Cleanup(node.Kill)

@@ -59,6 +59,9 @@
 {{- if and (eq $name "checkpoint-interval") (regexMatch "[1-9]" (toString $value)) (not $.Values.objectStore.url) }}
 {{- fail "settings.checkpoint-interval needs an object store; set objectStore.url" }}
 {{- end }}
+{{- if and (eq $name "zone") $.Values.zoneLabel }}
+{{- fail "settings.zone would override zoneLabel; remove one" }}
+{{- end }}
 {{- if hasKey $flags $name }}
 {{- fail (printf "settings.%s is set by the chart; remove it, and see resources, ports, tls and objectStore in values.yaml" $name) }}
 {{- end }}
@@ -117,4 +120,39 @@ volumes:
   - name: admin
     secret: {secretName: {{ quote . }}, defaultMode: 0440}
 {{- end }}
+{{- end }}
+
+{{- define "keelstate.serviceAccount" -}}
+{{ .Values.serviceAccountName | default (and .Values.zoneLabel .Release.Name) | default "" | quote }}
+{{- end }}
+
+{{/* The pods that have a secret of their own, as a JSON list. Not those of replicas, so that scaling restarts none. */}}
+{{- define "keelstate.podsWithSecrets" -}}
+{{- $pods := list }}
+{{- if or .Values.tls.podSecrets .Values.tls.issuerRef }}
+{{- $most := .Values.tls.maxPods | default 9 | int }}
+{{- if not .Values.tls.nodesSecret }}
+{{- fail "tls.podSecrets and tls.issuerRef need the gossip key; set tls.nodesSecret to a secret with gossip.key" }}
+{{- else if gt (int .Values.replicas) $most }}
+{{- fail (printf "replicas is above tls.maxPods, which is %d; raise it in an upgrade of its own, since that restarts the pods" $most) }}
+{{- end }}
+{{- range $i := until $most }}
+{{- $pods = append $pods (printf "%s-%d" $.Release.Name $i) }}
+{{- end }}
+{{- end }}
+{{- toJson $pods }}
+{{- end }}
+
+{{/* The given constraints with the nodes' selector, or else one over the zones, as a JSON list. */}}
+{{- define "keelstate.spread" -}}
+{{- $constraints := .Values.topologySpreadConstraints | default list }}
+{{- if and .Values.zoneLabel (not $constraints) }}
+{{- $constraints = list (dict "topologyKey" .Values.zoneLabel "maxSkew" 1 "whenUnsatisfiable" "DoNotSchedule") }}
+{{- end }}
+{{- $out := list }}
+{{- range $constraints }}
+{{- $selector := .labelSelector | default (dict "matchLabels" (include "keelstate.labels" (list $ "node") | fromJson)) }}
+{{- $out = append $out (set (deepCopy .) "labelSelector" $selector) }}
+{{- end }}
+{{- toJson $out }}
 {{- end }}
