@@ -90,8 +90,9 @@ var columns = map[string]string{
 	"certs init":   "directory expires",
 	"certs node":   certificateColumns,
 	"certs client": certificateColumns,
+	"certs revoke": "revoked file",
 
-	"import": "id imported skipped seconds dryRun",
+	"import": "id imported skipped rejected seconds dryRun",
 	"export": "file records escaped",
 
 	"node add":          rescaleColumns,
