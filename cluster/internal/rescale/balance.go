@@ -25,11 +25,6 @@ func (p *planner) rebalance() error {
 			return busy("the cluster", op.Operation)
 		}
 	}
-	for _, n := range p.v.Nodes() {
-		if n.State == meta.NodeMember && !p.facts.Up[n.ID] {
-			p.Warnings = append(p.Warnings, fmt.Sprintf("node %s does not answer and is left out", n.ID))
-		}
-	}
 	for _, rec := range p.v.Shards() {
 		if hasQuorum(rec, p.facts) != nil {
 			p.Warnings = append(p.Warnings, fmt.Sprintf("shard %s has no quorum and is left out", rec.ID))

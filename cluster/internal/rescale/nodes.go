@@ -18,6 +18,10 @@ func (p *planner) add() error {
 	id, addr := p.want.Node, p.want.RaftAddr
 	if rec := p.v.Node(id); rec == nil || rec.State == meta.NodeRemoved {
 		p.Summary = fmt.Sprintf("add node %s at %s", id, addr)
+		members := slices.DeleteFunc(slices.Clone(p.v.Nodes()), func(n *meta.Node) bool { return n.State != meta.NodeMember })
+		if have := p.v.Cluster().Replication; have < meta.DefaultReplication && len(members)+1 >= meta.DefaultReplication {
+			p.Warnings = append(p.Warnings, fmt.Sprintf("the replication stays %d, which survives no failure; afterwards run: keelctl cluster set-replication 3", have))
+		}
 		return p.bindDisk()
 	}
 	rec, err := p.idleNode(id)

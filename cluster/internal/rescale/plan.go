@@ -87,6 +87,7 @@ func NewPlan(v *meta.View, nowMs uint64, facts *Facts, want Intent) (*Plan, erro
 	if err := plan(); err != nil {
 		return nil, err
 	}
+	p.warnOfSilentNodes()
 	if p.phase != "" {
 		txn, op, err := meta.StartOperationTxn(v, nowMs, want.Kind, p.phase, p.Spec)
 		if err != nil {
@@ -95,6 +96,15 @@ func NewPlan(v *meta.View, nowMs uint64, facts *Facts, want Intent) (*Plan, erro
 		p.Operation, p.Txn = op.ID, meta.Join(p.Txn, txn)
 	}
 	return &p.Plan, nil
+}
+
+// warnOfSilentNodes names the members that a plan has to do without, except its subject.
+func (p *planner) warnOfSilentNodes() {
+	for _, n := range p.v.Nodes() {
+		if n.State == meta.NodeMember && !p.facts.Up[n.ID] && n.ID != p.want.Node {
+			p.Warnings = append(p.Warnings, fmt.Sprintf("node %s does not answer and is left out; start it, or replace or remove it", n.ID))
+		}
+	}
 }
 
 // Started returns the operation that a request with this token has started, or nil.

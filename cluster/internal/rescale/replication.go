@@ -59,7 +59,8 @@ func (p *planner) checkReplication(want int) error {
 	for _, n := range p.v.Nodes() {
 		if n.State == meta.NodeMember {
 			members++
-		} else if n.State == meta.NodeDraining {
+		}
+		if n.State == meta.NodeDraining {
 			remedy = fmt.Sprintf("add nodes first (keelctl node add), or use the drained one again (keelctl node drain %s --undo)", n.ID)
 		}
 	}

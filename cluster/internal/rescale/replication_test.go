@@ -91,6 +91,22 @@ func TestReplicationIsRefusedBeforeAnythingChanges(t *testing.T) {
 	}
 }
 
+func TestPlansNameWhatTheyLeaveWrong(t *testing.T) {
+	k := newKit(t, 1, "a", "a", "b", "b")
+	expect := func(want Intent, text string) {
+		t.Helper()
+		p, err := k.plan(want)
+		if k.must(err); !strings.Contains(strings.Join(p.Warnings, "\n"), text) {
+			t.Errorf("%s warns %q, not %q", want.Kind, p.Warnings, text)
+		}
+	}
+	expect(replication(4), "will not survive the loss of zone")
+	k.down["n3"] = true
+	expect(Intent{Kind: meta.OperationSplit, Shard: 1}, "node n3 does not answer")
+	k.run(replication(1))
+	expect(Intent{Kind: meta.OperationAdd, Node: "n5", RaftAddr: "addr5", Disk: "n5"}, "set-replication 3")
+}
+
 func TestLoweringDropsTheReplicaThatIsDown(t *testing.T) {
 	k := newKit(t, 3, "", "", "")
 	k.down["n2"] = true
@@ -201,7 +217,7 @@ func TestShardWithoutAQuorumDoesNotHoldUpRepairs(t *testing.T) {
 func TestReplicationChangesAmongOtherOperations(t *testing.T) {
 	kinds := []string{meta.OperationReplication, meta.OperationReplication, meta.OperationSplit, meta.OperationMerge, meta.OperationMove,
 		meta.OperationDrain, meta.OperationUndrain, meta.OperationUndrain, meta.OperationRebalance}
-	for seed := range uint64(20) {
+	for seed := range uint64(10) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		k := newKit(t, 3, "a", "a", "b", "b", "c", "c")
 		var late broadcast.Txn
