@@ -79,7 +79,7 @@ func TestKillUnderThePythonClient(t *testing.T) {
 	client := c.client()
 	p.start(t, c, "test_rollback")() // before the Go client writes
 	checkSamples := writeSamples(t, client)
-	p.start(t, c, "test_codecs", "test_states", "test_misuse", "test_retries", "test_interop")()
+	p.start(t, c, "test_codecs", "test_states", "test_misuse", "test_retries", "test_long", "test_interop")()
 	t.Run("Go reads what Python wrote", checkSamples)
 	p.failOver(t, c, client)
 }

@@ -1,6 +1,8 @@
 """Broadcast state: a small map of which every node has a copy."""
 
-from collections.abc import Generator, Iterable, Iterator, Mapping
+import reprlib
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Generic
 
@@ -9,10 +11,13 @@ import grpc
 from ._codecs import Codec
 from ._connection import Attempt, Connection
 from ._era import Era
-from ._errors import Error
+from ._errors import Error, invalid
+from ._fork import using_grpc
 from ._sessions import Sessions
 from ._states import K, V
 from .v1 import nonkeyed_pb2 as pb
+
+_WATCH_RETRY_SECONDS = 0.5
 
 
 @dataclass(frozen=True)
@@ -84,10 +89,14 @@ class Broadcast(Generic[K, V]):
         _note_read(era, page.position)
         return self._update(page).entries
 
-    def watch(self) -> Generator[Update[K, V], None, None]:
+    def watch(self, *,
+              on_error: Callable[[Error], object] | None = None) -> Generator[Update[K, V], None, None]:
         """Yield a full copy and then every write in order, across node failures.
 
         Another full copy follows a rollback, or comes if the reader falls too far behind.
+
+        An error ends the watch, unless you give `on_error`. That is called instead, and the watch
+        continues once the cause is gone. An entry that cannot be decoded then counts as removed.
         """
         after: pb.Revision | None = None
         while True:
@@ -95,17 +104,22 @@ class Broadcast(Generic[K, V]):
                 address, stream, page = self._open_watch(False, after=after)
             except Error as e:
                 if after is None or e.reason not in ("compacted", "rolled_back"):
-                    raise
+                    if on_error is None or e.reason == "closed":
+                        raise
+                    on_error(e)
+                    self._connection.pause(_WATCH_RETRY_SECONDS)
                 after = None
                 continue
             try:
-                while True:
-                    after = page.position.revision
-                    if page.full or page.entries:
-                        yield self._update(page)
-                    if page.leaderless:
-                        self._connection.leave(address)
-                    page = _join_pages(stream)
+                with using_grpc():  # one of gRPC's threads serves the stream while the caller has an update
+                    while True:
+                        after = page.position.revision
+                        if page.full or page.entries:
+                            yield self._update(page, on_error)
+                            self._connection.check_process()
+                        if page.leaderless:
+                            self._connection.leave(address)
+                        page = _join_pages(stream)
             except (grpc.RpcError, StopIteration):
                 continue  # every stream ends at its attempt's deadline, so a silent node is noticed
             finally:
@@ -141,10 +155,25 @@ class Broadcast(Generic[K, V]):
         return position.revision.number
 
     def _decode(self, entry: pb.BroadcastEntry) -> V | None:
-        return None if entry.null else self._values.decode(entry.value)
+        key = self._keys.decode(entry.key)
+        try:
+            return None if entry.null else self._values.decode(entry.value)
+        except Exception as e:  # a user's codec may raise anything
+            raise invalid(f"entry {reprlib.repr(key)} of broadcast state {self._state.name!r} does not fit "
+                          f"the codec; correct or remove it: {e}") from e
 
-    def _update(self, page: pb.BroadcastPage) -> Update[K, V]:
-        return Update(
-            self._saw(page.position), page.full,
-            {self._keys.decode(e.key): self._decode(e) for e in page.entries if not e.removed},
-            [self._keys.decode(e.key) for e in page.entries if e.removed])
+    def _update(self, page: pb.BroadcastPage,
+                on_error: Callable[[Error], object] | None = None) -> Update[K, V]:
+        update: Update[K, V] = Update(self._saw(page.position), page.full, {}, [])
+        for entry in page.entries:
+            try:
+                if not entry.removed:
+                    update.entries[self._keys.decode(entry.key)] = self._decode(entry)
+                    continue
+            except Error as e:
+                if on_error is None:
+                    raise
+                on_error(e)
+            with suppress(Error):  # the reader never had a key that it cannot decode
+                update.removed.append(self._keys.decode(entry.key))
+        return update

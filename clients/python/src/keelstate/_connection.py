@@ -13,6 +13,7 @@ from google.protobuf.message import Message
 
 from ._era import Eras
 from ._errors import Error, detail_of, from_detail
+from ._fork import using_grpc
 from ._tls import Certificates
 from .v1 import cluster_pb2, common_pb2
 
@@ -73,10 +74,13 @@ class Connection:
         self._closed = threading.Event()
         self._pid = os.getpid()
 
-    def deadline(self) -> float:
-        """Start a call and return its deadline."""
+    def check_process(self) -> None:
         if os.getpid() != self._pid:  # both processes would use the same sequence numbers
             raise Error("closed", "a Client cannot be used after a fork; create one in each process")
+
+    def deadline(self) -> float:
+        """Start a call and return its deadline."""
+        self.check_process()
         return time.monotonic() + self.timeout
 
     def saw(self, revision: int = 0, barrier: int = 0) -> None:
@@ -103,8 +107,9 @@ class Connection:
         untrusted: set[str] = set()
         while True:
             try:
-                attempt = self._attempt(min(seconds, deadline - time.monotonic()))
-                return send(attempt)
+                with using_grpc():
+                    attempt = self._attempt(min(seconds, deadline - time.monotonic()))
+                    return send(attempt)
             except grpc.RpcError as e:
                 detail = detail_of(e, attempt.address)
             except ValueError:  # gRPC's error for a closed channel
@@ -153,6 +158,10 @@ class Connection:
             if self._certs is not None and self._certs.reload():
                 self._channels.clear()  # each closes when its last call is done
             return self._channels.get(attempt.address) is not attempt.channel
+
+    def pause(self, seconds: float) -> None:
+        """Wait, but no longer than until the client is closed."""
+        self._closed.wait(seconds)
 
     def leave(self, address: str) -> None:
         """Try the other nodes before this one."""

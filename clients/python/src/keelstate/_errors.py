@@ -70,7 +70,10 @@ def detail_of(error: Any, address: str) -> common_pb2.ErrorDetail:
         if symptom in message.lower().replace("_", " "):  # retryable at another node
             return common_pb2.ErrorDetail(reason="unauthenticated", message=message, hint=hint,
                                           outcome=common_pb2.OUTCOME_NOT_APPLIED, retryable=True)
+    if code == "deadline_exceeded":
+        return common_pb2.ErrorDetail(
+            reason="deadline", message=message, outcome=common_pb2.OUTCOME_UNKNOWN, retryable=True,
+            hint="check the endpoints and the cluster's status, or give the Client a longer timeout")
     return common_pb2.ErrorDetail(
-        reason="deadline" if code == "deadline_exceeded" else "unavailable",
-        message=message, outcome=common_pb2.OUTCOME_UNKNOWN, retryable=True,
+        reason="unavailable", message=message, outcome=common_pb2.OUTCOME_UNKNOWN, retryable=True,
         hint="check the endpoints; with TLS, check that ca.crt is the cluster's and the host is certified")

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 from ._connection import Connection
-from ._errors import from_detail
+from ._errors import Error, from_detail
 from ._sessions import Sessions
 from .v1 import state_pb2 as pb
 
@@ -24,6 +24,17 @@ class Routed:
             if answer.HasField("error"):
                 raise from_detail(answer.error)
         return result
+
+    def read_all(self, queries: list[pb.Query], deadline: float | None = None) -> list[pb.Answer]:
+        """Read in as many parts as it takes for the answers to fit in messages."""
+        deadline = deadline or self.connection.deadline()
+        try:
+            return list(self.read(*queries, deadline=deadline).answers)
+        except Error as e:
+            if e.reason != "too_large" or len(queries) < 2:
+                raise
+        half = len(queries) // 2
+        return self.read_all(queries[:half], deadline) + self.read_all(queries[half:], deadline)
 
     def write(self, *mutations: pb.Mutation, conditions: Iterable[pb.Precondition] = (),
               in_session: bool = True) -> None:

@@ -89,7 +89,7 @@ class _State(Generic[K, V]):
         return pb.Query(kind=kind, **self._cell(key), **fields)
 
     def _ask(self, kind: pb.QueryKind, key: K, **fields: Any) -> pb.Answer:
-        return self._api.read(self._query(kind, key, **fields)).answers[0]
+        return self._api.read_all([self._query(kind, key, **fields)])[0]
 
 
 class _Single(_State[K, V], Generic[K, V, R]):
@@ -104,8 +104,8 @@ class _Single(_State[K, V], Generic[K, V, R]):
         return self.get_many([key])[0]
 
     def get_many(self, keys: Iterable[K]) -> list[R | None]:
-        """Read up to 10,000 keys in one call. Each shard is read at its own instant."""
-        answers = self._api.read(*(self._query(pb.QUERY_KIND_GET, key) for key in _several(keys))).answers
+        """Read many keys. Each shard is read at its own instant, and large answers in parts."""
+        answers = self._api.read_all([self._query(pb.QUERY_KIND_GET, key) for key in _several(keys)])
         return [self._results.decode(a.value) if a.found else None for a in answers]
 
     def load(self, key: K) -> Item[R] | None:
@@ -166,22 +166,31 @@ class List(_Appending[K, V]):
     _ADD = pb.MUTATION_OP_LIST_ADD
 
     def get(self, key: K) -> list[V]:
-        """Return the whole list. An absent list is empty."""
+        """Return the whole list. An absent list is empty.
+
+        A long list is read in pages, and may include elements that expire during the call.
+        """
         deadline = self._api.connection.deadline()
         query = self._query(pb.QUERY_KIND_PAGE, key, **_LARGEST_PAGE)
-        # The cursor after the first element changes if the list is replaced between two pages.
         first = self._query(pb.QUERY_KIND_PAGE, key, limit=1)
         elements: list[V] = []
-        start = b""
+        incarnation = 0
         while True:
-            page, head = self._api.read(query, first, deadline=deadline).answers
-            if query.cursor and head.next != start:
+            result = self._api.read(query, first, deadline=deadline)
+            page, head = result.answers
+            if not head.next:  # at most one element is left
+                return list(map(self._values.decode, head.elements))
+            if query.cursor and result.token.incarnation != incarnation:
                 elements, query.cursor = [], b""
                 continue
+            # Cursors grow along a list and with each write. If the list now starts behind all that
+            # was read, that has expired or was replaced, and this page is the list's first.
+            if head.next > query.cursor:
+                elements = []
             elements.extend(map(self._values.decode, page.elements))
             if not page.next:
                 return elements
-            start, query.cursor = head.next, page.next
+            query.cursor, incarnation = page.next, result.token.incarnation
 
     def update(self, key: K, elements: Iterable[V]) -> None:
         """Replace the list."""
