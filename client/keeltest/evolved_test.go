@@ -142,7 +142,7 @@ func TestTypesThatWouldReadBackAsZeroAreRefused(t *testing.T) {
 	for want, errs := range map[string][]error{
 		"cents has type":    refusals(t, c, keel.JSON[cents](), cents{1}),
 		"nested.Prices":     refusals(t, c, keel.Struct[nested](), nested{}),
-		"embedded.Exported": refusals(t, c, keel.JSON[embedded](), embedded{}),
+		"embedded.Exported": refusals(t, c, keel.JSON[embedded](), embedded{Exported: Exported{cents: cents{1}}}),
 		"use *big.Int":      refusals(t, c, keel.Struct[byValue](), byValue{}),
 	} {
 		for i, err := range errs {
