@@ -54,6 +54,8 @@ func locate(from []string, c *config) (s exportSource, err error) {
 		}
 	case missing != nil && c.objects.uri != "" && !filepath.IsAbs(from[0]):
 		return exportSource{objects: c.objects, name: from[0]}, nil
+	case missing != nil && !checkpointName.MatchString(strings.TrimSuffix(from[0], "/_metadata")):
+		return s, fmt.Errorf("%w; give --from a data directory, or the uri or folder of a checkpoint or savepoint", missing)
 	default:
 		if c.objects.dir, err = filepath.Abs(from[0]); err != nil {
 			return s, err

@@ -105,7 +105,7 @@ func (r *Reader) describe(v *meta.View, used map[*replica]bool, alone bool) {
 	for rep := range used {
 		replayed += rep.replayed
 	}
-	r.Notes = append(r.Notes, fmt.Sprintf("read cluster %s; %d entries came from the Raft log, and the last of them may be writes that were never acknowledged", v.Cluster().ID, replayed))
+	r.Notes = append(r.Notes, fmt.Sprintf("read cluster %s, with %d entries that only the Raft log had; the last writes of a log may never have been acknowledged", v.Cluster().ID, replayed))
 	if !alone {
 		r.Notes = append(r.Notes, "a directory cannot know of writes that other nodes committed without it; "+
 			"the export has every acknowledged write only if the directories are those of a majority of each shard's replicas and of the nodes, all stopped")

@@ -1,0 +1,47 @@
+package main
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+
+	keel "github.com/keelstate/keelstate/client"
+	"github.com/keelstate/keelstate/cluster"
+	"github.com/keelstate/keelstate/internal/harness/s3server"
+)
+
+func TestExportFromABucket(t *testing.T) {
+	server, ctx := s3server.Run(t), testContext(t)
+	t.Setenv("AWS_ACCESS_KEY_ID", s3server.AccessKey)
+	t.Setenv("AWS_SECRET_ACCESS_KEY", s3server.SecretKey)
+	store, endpoint := "s3://"+s3server.Bucket, "--object-store-endpoint=http://"+server.Endpoint
+	p, _ := startWithStore(t, "--object-store", store, endpoint)
+	noError(t, p.foundSelf(ctx, cluster.FoundSpec{Shards: 2, Replication: 1}))
+	c, err := keel.Open(ctx, []string{p.grpcAddr()})
+	noError(t, err)
+	_, err = declareValue(t, c, "shop").Set(ctx, "ann", "tea")
+	noError(t, err)
+	noError(t, c.Close(ctx))
+	uri, id := checkpoint(t, p.grpcAddr()).GetUri(), string(p.node.Identity().Cluster)
+	const record = `{"key":"ann","value":"tea"}` + "\n" + `{"end":true}`
+	for _, tc := range []struct {
+		args string
+		code int
+		says string
+	}{
+		{"--from " + uri, 0, record},
+		{"--from " + store + "/" + id + "/latest shop v", 0, record},
+		{"--from " + id + "/1 --object-store " + store, 0, record},
+		{"--from " + store + "/" + id + "/checkpoints/2", exitFailed, "missing or incomplete"},
+		{"--from " + filepath.Join(t.TempDir(), "none"), exitFailed, "no such file"},
+		{"--from " + uri + " --from " + uri, exitUsage, "only those can be combined"},
+		{"--from " + p.conf.dataDir, exitFailed, "a node is running"},
+		{"--from " + p.conf.dataDir + " --file " + p.conf.dataDir + "/out", exitUsage, "outside the source"},
+		{"shop", exitUsage, "--from"},
+	} {
+		code, stdout, stderr := here(nil, append([]string{"export", endpoint}, strings.Fields(tc.args)...)...)
+		if code != tc.code || !strings.Contains(stdout+stderr, tc.says) {
+			t.Errorf("%s: exit %d, want %d and %q: %s%s", tc.args, code, tc.code, tc.says, stdout, stderr)
+		}
+	}
+}
