@@ -32,4 +32,6 @@
 //	     peer has seen, and only after the peer has recorded that durably.
 //	CL9  Nothing is written that the cluster version does not allow. A committed
 //	     command that this build cannot read stops the node; it is never skipped.
+//	CL10 A majority of a group that is up and connected elects a leader, whichever
+//	     changes of the members some of it has missed.
 package cluster

@@ -9,7 +9,7 @@
 //	Breaks  what it does
 //	Sees    what the harness should see of it
 //	Unit    package and -run pattern of tests that hold the rule
-//	By      steps, sim, jepsen: which harnesses can see it at all
+//	By      steps, sim, jepsen, mixed: which harnesses can see it at all
 //	Faults  the --faults of a real-process run that it needs; all if missing
 //	Flags   more flags that such a run needs
 //	Kind    the -sim.kind that it needs

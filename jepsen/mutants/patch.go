@@ -18,6 +18,8 @@ type Mutant struct {
 	UnitPackage, UnitRE string
 	// BySteps, BySim and ByJepsen say which harness can see it.
 	BySteps, BySim, ByJepsen bool
+	// ByMixed says that the mixed workload of internal/harness/crashtest can see it.
+	ByMixed bool
 	// Faults are for a real-process run; empty for all.
 	Faults string
 	// Flags are more of such a run.
@@ -77,7 +79,7 @@ func Parse(name, text string) (*Mutant, error) {
 	switch {
 	case m.Rule == "" || m.Breaks == "" || m.Sees == "" || m.UnitPackage == "":
 		return nil, fmt.Errorf("the head needs Rule, Breaks, Sees and Unit")
-	case !m.BySteps && !m.BySim && !m.ByJepsen:
+	case !m.BySteps && !m.BySim && !m.ByJepsen && !m.ByMixed:
 		return nil, fmt.Errorf("By names no harness")
 	}
 	return m, m.diff(lines[k:])
@@ -106,6 +108,8 @@ func (m *Mutant) head(line string) error {
 				m.BySim = true
 			case "jepsen":
 				m.ByJepsen = true
+			case "mixed":
+				m.ByMixed = true
 			default:
 				return fmt.Errorf("there is no harness %q", h)
 			}

@@ -84,6 +84,8 @@ func (w *workshop) detect(ctx context.Context, name string, m *mutants.Mutant) e
 		w.simulate(ctx, m, &e)
 	case "jepsen":
 		w.jepsen(ctx, m, &e)
+	case "mixed":
+		w.mixed(ctx, &e)
 	default:
 		e.Verdict, e.Text = broken, "there is no such detector"
 	}
@@ -182,6 +184,24 @@ func (w *workshop) jepsen(ctx context.Context, m *mutants.Mutant, e *entry) {
 			e.Text = tell(said)
 		}
 	}
+}
+
+// mixed runs the fixed steps of the mixed workload. That test builds the programs itself, so
+// they are built once before: a mutant that does not compile is not found.
+func (w *workshop) mixed(ctx context.Context, e *entry) {
+	const pkg = "./internal/harness/crashtest"
+	bin := filepath.Join(w.dir, "mixed.test")
+	if !w.build(ctx, e, "build", "-overlay", w.overlay, "-o", w.dir, "./cmd/node", "./cmd/keelctl") ||
+		!w.build(ctx, e, "test", "-c", "-overlay", w.overlay, "-o", bin, pkg) {
+		return
+	}
+	e.Seed = strconv.FormatUint(w.o.firstSeed, 10)
+	began := time.Now()
+	out, code, err := command(ctx, w.o.jepsenLimit, filepath.Join(w.o.root, pkg), "env", "KEELSTATE_SEED="+e.Seed,
+		"GOFLAGS="+os.Getenv("GOFLAGS")+" -overlay="+w.overlay, bin, "-test.run", "^TestCrashMixed$")
+	e.Seconds = time.Since(began).Seconds()
+	w.keepOutput("mixed", out)
+	e.judge(code == 1 || code == 2, err, out)
 }
 
 // keepOutput leaves what a detector printed where -keep says.

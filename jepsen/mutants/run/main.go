@@ -46,7 +46,7 @@ func main() {
 	var o options
 	flag.StringVar(&o.root, "root", ".", "directory of the module")
 	flag.StringVar(&o.only, "only", "", "regexp of the names of mutants to run")
-	flag.StringVar(&o.by, "by", "unit,steps,sim,jepsen", "detectors, in order of their cost")
+	flag.StringVar(&o.by, "by", "unit,steps,sim,jepsen,mixed", "detectors, in order of their cost")
 	flag.BoolVar(&o.control, "control", true, "first run without a mutant")
 	flag.Uint64Var(&o.firstSeed, "first-seed", 1, "first seed of the detectors")
 	flag.StringVar(&o.kind, "kind", "squalls", "-sim.kind of the simulation")
@@ -174,7 +174,7 @@ func judge(ctx context.Context, o options, m *mutants.Mutant, by []string, b *bo
 	defer w.close()
 	found := !o.again && b.found(m)
 	for _, name := range by {
-		if name == "steps" && !m.BySteps || name == "sim" && !m.BySim || name == "jepsen" && !m.ByJepsen || !o.again && b.has(m.Name, name) {
+		if name == "steps" && !m.BySteps || name == "sim" && !m.BySim || name == "jepsen" && !m.ByJepsen || name == "mixed" && !m.ByMixed || !o.again && b.has(m.Name, name) {
 			continue
 		}
 		if o.stopAtEnd && found {
