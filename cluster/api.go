@@ -213,7 +213,7 @@ func (n *Node) Declare(ctx context.Context, d state.Declaration) (got state.Decl
 }
 
 func (n *Node) declare(ctx context.Context, d state.Declaration, mayChange bool) (got state.Declaration, created bool, rev base.Revision, err error) {
-	s, err := n.serving()
+	s, err := n.founded()
 	if err != nil {
 		return got, false, 0, err
 	}

@@ -117,9 +117,13 @@ func (n *Node) serving() (*system.System, error) {
 	if err != nil {
 		return nil, err
 	}
-	if v, err := s.View(); err == nil && (v.Cluster() == nil || founding(v) && len(v.Shards()) == 0) {
-		return nil, &base.Error{Cause: base.ErrNotReady, Ordinal: -1, RetryAfter: emptyPeersPause,
-			Hint: "the cluster is being initialized; see keelctl operation list"}
+	v, err := s.View()
+	if err != nil || v.Cluster() != nil && (!founding(v) || len(v.Shards()) > 0) {
+		return s, nil // the caller meets the error itself
 	}
-	return s, nil
+	hint := "the cluster is being initialized"
+	if op, _, _ := v.FoundingOperation(); op != nil {
+		hint += strings.TrimSuffix(fmt.Sprintf(", in phase %s: %s", op.Phase, op.Error), ": ")
+	}
+	return nil, &base.Error{Cause: base.ErrNotReady, Ordinal: -1, RetryAfter: emptyPeersPause, Hint: hint + "; see keelctl operation list"}
 }

@@ -174,9 +174,10 @@ class Connection:
             lambda a: a.call("Cluster/GetTopology", request, cluster_pb2.Topology), deadline, False)
         members = [n.grpc_address for n in topology.nodes if n.grpc_address and n.state != "removed"]
         with self._lock:
-            self._cluster = self._cluster or topology.cluster_id
+            if topology.shards:  # an initialization that has none yet may never finish
+                self._cluster = self._cluster or topology.cluster_id
+                self._topology_due = time.monotonic() + _TOPOLOGY_SECONDS
             self._addresses = list(dict.fromkeys(self._addresses[:1] + self._endpoints + members))
-            self._topology_due = time.monotonic() + _TOPOLOGY_SECONDS
 
     def close(self) -> None:
         with self._lock:
