@@ -105,10 +105,15 @@ func (m *midway) awaitEpoch(node int, shard base.GroupID, epoch base.Epoch) {
 // stallMove leaves a move from n1 to a new node with its learner in the shard's record.
 func (m *midway) stallMove(shard base.GroupID) (operation uint64) {
 	m.t.Helper()
+	return m.stall(shard, cluster.RescaleRequest{Kind: meta.OperationMove, Shard: shard, From: "n1", Node: "n4"})
+}
+
+func (m *midway) stall(shard base.GroupID, req cluster.RescaleRequest) (operation uint64) {
+	m.t.Helper()
 	added := m.Add("")
 	m.reshape(nodeChange(meta.OperationAdd, added))
 	m.noError(os.WriteFile(filepath.Join(m.Dir(added), "groups"), nil, 0o600)) // it cannot create replicas
-	operation = m.begin(cluster.RescaleRequest{Kind: meta.OperationMove, Shard: shard, From: "n1", Node: "n4"})
+	operation = m.begin(req)
 	eventually(m.t, "the shard has a learner", func() bool { return len(m.topology().Shards[shard-1].Replicas) == 4 })
 	return operation
 }
@@ -166,6 +171,10 @@ func TestRecoveryInTheMiddleOfAnOperation(t *testing.T) {
 			})
 		},
 		"move away from the survivor": func(m *midway) { m.stallMove(2) },
+		"replication being raised":    func(m *midway) { m.stall(1, setReplication(4)) },
+		"replication being lowered": func(m *midway) {
+			m.interrupt(setReplication(1), meta.PhaseMove, m.mute(system, 0, 1, 2))
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

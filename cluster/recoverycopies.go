@@ -119,7 +119,7 @@ func (h recoveryHost) withReplica(ctx context.Context, id base.GroupID, f func(*
 	}
 	r.metrics = n.metrics.group(id)
 	defer r.closeStore()
-	defer func() { _ = r.Group.Close() }() // it fails only by raft, which was not started
+	defer func() { _ = r.Close() }() // it fails only by raft, which was not started
 	err := datadir.MissingAsCorrupt(r.openStore(rec))
 	if err == nil {
 		r.birth = r.machine.Header().Birth
