@@ -33,7 +33,7 @@ type runner struct {
 func main() {
 	var opts options
 	flag.StringVar(&opts.stages, "stages", "", "comma-separated stages to run (default: all but fast and fuzz)")
-	flag.BoolVar(&opts.long, "long", false, "race detector everywhere, repetitions, fuzzing")
+	flag.BoolVar(&opts.long, "long", false, "long schedules, race detector everywhere, repetitions, fuzzing")
 	flag.StringVar(&opts.fuzzTime, "fuzztime", "10s", "time for each fuzz target")
 	list := flag.Bool("list", false, "list the stages")
 	flag.Parse()
@@ -226,6 +226,9 @@ func (r *runner) goTest(ctx context.Context, stage string, pkgs []string, args .
 	cmd := exec.CommandContext(ctx, "go", append(args, pkgs...)...)
 	own(cmd)
 	cmd.Dir = r.dir
+	if r.opts.long {
+		cmd.Env = append(cmd.Environ(), "KEELSTATE_LONG=1")
+	}
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	stdout, err := cmd.StdoutPipe()

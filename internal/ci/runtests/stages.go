@@ -37,6 +37,7 @@ type stage struct {
 // prefixes of the import path below the module.
 var concurrent = []string{
 	"api/server", "broadcast", "client", "cluster", "engine", "raftfsm", "internal/memnet", "internal/vfs",
+	"internal/accel", "internal/activity", "internal/certs", "internal/connlimit", "internal/console", "cmd/internal/bulk",
 }
 
 // twoEngines is the package whose tests run on both engines without the race
@@ -55,8 +56,8 @@ func stages() []stage {
 		{"unit", "all packages; in a plain run those that the stage race does not run anyway", 20 * time.Minute, true, runUnit, nil},
 		{"race", "the concurrent packages under the race detector", 20 * time.Minute, true, runRace, prepareRace},
 		{"meta", "random operations against a model", 6 * time.Minute, true, runMeta, nil},
-		{"crash", "tests that crash or kill what they test", 14 * time.Minute, true, runCrash, nil},
-		{"compat", "data and interfaces of the released version", 8 * time.Minute, true, runCompat, nil},
+		{"crash", "tests that crash or kill what they test", 20 * time.Minute, true, runCrash, nil},
+		{"compat", "data and interfaces of the released versions", 8 * time.Minute, true, runCompat, nil},
 		{"chaos", "simulated clusters, and real ones under faults", 12 * time.Minute, true, runChaos, nil},
 		{"demo", "three nodes, the flights job, a killed leader", 6 * time.Minute, true, runDemo, nil},
 		{"rescale", "rescale operations with a fault at every step", 60 * time.Minute, false, runRescale, nil},
@@ -132,7 +133,8 @@ func runCrash(ctx context.Context, r *runner) tally {
 	if err != nil {
 		return failure("crash", "finding crash tests", err.Error())
 	}
-	return r.goTest(ctx, "crash", slowestFirst(pkgs, "internal/harness/crashtest"), append(r.repeat(5), "-run", crashTests)...)
+	// Once in a long run too: the tests lengthen themselves.
+	return r.goTest(ctx, "crash", slowestFirst(pkgs, "internal/harness/crashtest"), "-count=1", "-run", crashTests)
 }
 
 // chaos says whether the faults that a package's tests inject are the harness's
@@ -152,11 +154,6 @@ func runChaos(ctx context.Context, r *runner) tally {
 	if pkgs, err = r.withTests(ctx, pkgs, "TestCrash", "TestKill"); err != nil {
 		return failure("chaos", "finding chaos tests", err.Error())
 	}
-	if r.opts.long {
-		if err := os.Setenv("KEELSTATE_LONG", "1"); err != nil {
-			return failure("chaos", "selecting the long schedules", err.Error())
-		}
-	}
 	// One package at a time: each has a cluster of its own, and a starved one
 	// shows what no user would see.
 	t.add(r.goTest(ctx, "chaos", pkgs, "-count=1", "-p", "1", "-run", crashTests))
@@ -164,10 +161,7 @@ func runChaos(ctx context.Context, r *runner) tally {
 }
 
 func runRescale(ctx context.Context, r *runner) tally {
-	if err := os.Setenv("KEELSTATE_LONG", "1"); err != nil {
-		return failure("rescale", "selecting the long schedules", err.Error())
-	}
-	return r.goTest(ctx, "rescale", []string{"./internal/harness/crashtest"}, "-count=1", "-parallel", clustersAtOnce, "-run", "^Test(RescaleChaos|CrashWhileRescaling)$")
+	return r.goTest(ctx, "rescale", []string{"./internal/harness/crashtest"}, "-count=1", "-parallel", clustersAtOnce, "-run", "^Test(RescaleChaos|CrashWhileRescaling)$", "-long")
 }
 
 func runDemo(ctx context.Context, r *runner) tally {
