@@ -69,7 +69,7 @@ runtests := $(GO) run ./internal/ci/runtests
 jepsen_run = bin/keelstate-jepsen run $(if $(SEED),--seed $(SEED)) --revision "$$(git describe --always --dirty --abbrev=12)"
 
 .PHONY: help deps tools build node keelctl flights harness jepsen soak rocksdb-release check test test-long unit race stress chaos mutants \
-  meta crash rescale compat compat-short fuzz bench bench-engine bench-peers demo up down status lint golangci proto proto-check fmt vet clean
+  meta crash rescale mixed compat compat-short fuzz bench bench-engine bench-peers demo up down status lint golangci proto proto-check fmt vet clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-16s %s\n", $$1, $$2}' $(firstword $(MAKEFILE_LIST))
@@ -150,7 +150,10 @@ rescale: ## 3, 5, 4 and 3 real nodes with splits, merges, moves and kills, check
 	@build/deps.sh rocksdb-tools
 	$(GO) test ./internal/harness/crashtest -run TestCrashWhileRescaling -count=1 -timeout 30m -v -long
 
-compat: deps ## compatibility with commit 2684d80, including a rolling upgrade under load
+mixed: deps ## all features at once on both engines, under rescaling, rollbacks and faults, for 30 minutes
+	$(GO) test ./internal/harness/crashtest -run TestCrashMixed -count=1 -timeout 1h -v -long
+
+compat: deps ## compatibility with earlier versions, including rolling upgrades under load
 	@$(runtests) -stages compat -long
 
 compat-short: deps ## the part of it that make test runs; needs no git history
@@ -206,7 +209,7 @@ golangci: deps ## golangci-lint on the Go files added after 2684d80
 	@GO="$(GO)" $(GO) run ./internal/ci/lintnew
 
 .PHONY: python python-deps
-check test test-long lint crash: python-deps
+check test test-long lint crash compat compat-short: python-deps
 python-deps: deps
 	@build/deps.sh python3-grpcio python3-protobuf python3-pip python3-flake8 python3-mypy
 

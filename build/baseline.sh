@@ -1,32 +1,48 @@
 #!/bin/sh
-# Builds the released commit that Keelstate stays compatible with, once, in
-# .deps/baseline. With "record" it also rewrites internal/harness/compat/testdata from it.
+# Builds the released commits that Keelstate stays compatible with, once each, in
+# .deps/baseline-COMMIT. With a COMMIT it builds only that one. "record COMMIT" also
+# rewrites that one's files in internal/harness/compat/testdata.
 set -eu
 cd "$(dirname "$0")/.."
 
-commit=2684d80
-old=$PWD/.deps/baseline
 go=${GO:-go}
+# -trimpath keeps local paths out of what is recorded, and lets the commits share Go's cache.
+flags="-trimpath -buildvcs=false"
 
-if [ "$(cat "$old/stamp" 2>/dev/null)" != "$commit" ]; then
-    if ! git cat-file -e "$commit^{commit}" 2>/dev/null; then
-        echo "baseline: this clone lacks commit $commit; run 'git fetch --unshallow', or use 'make compat-short'" >&2
+build() {
+    old=$PWD/.deps/baseline-$1
+    [ ! -f "$old/stamp" ] || return 0
+    if ! git cat-file -e "$1^{commit}" 2>/dev/null; then
+        echo "baseline: this clone lacks commit $1; run 'git fetch --unshallow', or use 'make compat-short'" >&2
         exit 1
     fi
-    echo "baseline: building commit $commit" >&2
+    echo "baseline: building commit $1" >&2
     rm -rf "$old"
-    mkdir -p "$old"
-    git archive "$commit" | tar -x -C "$old"
-    GOFLAGS=-buildvcs=false make -s -C "$old" build GO="$go" ROCKSDB=debian >&2
-    echo "$commit" >"$old/stamp"
-fi
-[ "${1:-}" = record ] || exit 0
+    mkdir -p "$old/bin"
+    git archive "$1" | tar -x -C "$old"
+    GOFLAGS=$flags "$go" build -C "$old" -o bin/ ./cmd/node ./cmd/keelctl ./cmd/keelstate-jepsen ./examples/flights >&2
+    mv "$old/bin/node" "$old/bin/keelstate-node"
+    touch "$old/stamp"
+}
 
-# The Go API and the protos are read from inside the old tree. -trimpath keeps
-# local paths out of the export data.
-rm -rf "$old/internal/harness/compat"
-mkdir -p "$old/internal/harness/compat/testdata"
-cp internal/harness/compat/*.go "$old/internal/harness/compat/"
-GOFLAGS="-trimpath -buildvcs=false" "$go" test -C "$old" -count=1 ./internal/harness/compat -compat.record
-cp "$old"/internal/harness/compat/testdata/* internal/harness/compat/testdata/
-"$go" test -count=1 -tags compat ./internal/harness/crashtest -run '^TestRecordBaseline$' -compat.record
+if [ "${1:-}" != record ]; then
+    [ $# -gt 0 ] || set -- internal/harness/compat/testdata/*/
+    for commit; do
+        build "$(basename "$commit")"
+    done
+    exit 0
+fi
+
+commit=${2:?usage: baseline.sh [[record] COMMIT]}
+build "$commit"
+recorded=internal/harness/compat/testdata/$commit
+if [ -f "$recorded/session.txt" ]; then
+    # The Go and Python APIs and the protos are read from inside the old tree.
+    rm -rf "$old/internal/harness/compat"
+    mkdir -p "$old/$recorded"
+    cp internal/harness/compat/*.go internal/harness/compat/*.py "$old/internal/harness/compat/"
+    cp "$recorded/session.txt" "$old/$recorded/"
+    GOFLAGS=$flags "$go" test -C "$old" -count=1 ./internal/harness/compat -run '^TestCompat(GoAPI|PythonAPI|Protos)$' -compat.record="$commit"
+    cp "$old/$recorded"/* "$recorded/"
+fi
+"$go" test -count=1 -tags compat ./internal/harness/crashtest -run '^TestRecordBaseline$' -compat.record="$commit"

@@ -195,10 +195,10 @@ run_reads() {
 # run_baseline alternates between new clusters of both builds, each with its own client.
 run_baseline() {
     [ "$linked" = debian ] || fail "the first release is built with Debian's RocksDB; add ROCKSDB=debian"
-    build/baseline.sh
-    (cd .deps/baseline && CGO_ENABLED=0 go build -buildvcs=false -trimpath -o .bench/ksbench ./bench/ksbench)
+    build/baseline.sh 2684d80
+    (cd .deps/baseline-2684d80 && CGO_ENABLED=0 go build -buildvcs=false -trimpath -o .bench/ksbench ./bench/ksbench)
     part baseline "calls per second of this build divided by those of the first release, $rounds rounds"
-    local round tree node_binary order=(.deps/baseline .)
+    local round tree node_binary order=(.deps/baseline-2684d80 .)
     : >.bench/baseline.txt
     for round in $(seq "$rounds"); do
         for tree in "${order[@]}"; do
@@ -231,9 +231,9 @@ repeat_flights() {
 # run_flights alternates between new clusters of both builds, and compares their reports.
 run_flights() {
     [ "$linked" = debian ] || fail "the first release is built with Debian's RocksDB; add ROCKSDB=debian"
-    local rows=${FLIGHTS_ROWS:-3000000} round tree node_binary rate order=(.deps/baseline .)
+    local rows=${FLIGHTS_ROWS:-3000000} round tree node_binary rate order=(.deps/baseline-2684d80 .)
     repeat_flights "$rows"
-    build/baseline.sh
+    build/baseline.sh 2684d80
     part flights "rows per second of this build divided by those of the first release, $rows rows, $shards shards, $rounds rounds"
     rm -f .bench/flights.txt .bench/flights-first.csv
     for round in $(seq "$rounds"); do
@@ -241,7 +241,7 @@ run_flights() {
             # shellcheck disable=SC2034 # start_node reads it
             node_binary=$tree/bin/keelstate-node cluster_is_up=""
             fresh
-            bounded .deps/baseline/bin/flights --endpoints "$endpoints" --input .bench/flights.csv --report .bench/flights-report.csv \
+            bounded .deps/baseline-2684d80/bin/flights --endpoints "$endpoints" --input .bench/flights.csv --report .bench/flights-report.csv \
                 2>.bench/flights.log || fail "the job failed: $(tail -n 3 .bench/flights.log)"
             [ -e .bench/flights-first.csv ] || cp .bench/flights-report.csv .bench/flights-first.csv
             cmp .bench/flights-first.csv .bench/flights-report.csv || fail "the report from $node_binary differs from the first one"

@@ -25,7 +25,7 @@ func TestCompatProtos(t *testing.T) {
 		facts = append(facts, typeFacts("", file.GetMessageType(), file.GetEnumType())...)
 		return true
 	})
-	Check(t, "protos.txt", facts)
+	EachReleased(t, func(t *testing.T, b Baseline) { b.Check(t, "protos.txt", facts) })
 }
 
 func typeFacts(scope string, messages []*descriptorpb.DescriptorProto, enums []*descriptorpb.EnumDescriptorProto) (facts []string) {

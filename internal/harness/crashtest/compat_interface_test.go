@@ -14,9 +14,17 @@ import (
 	"github.com/keelstate/keelstate/internal/harness/compat"
 )
 
-func TestCompatFlags(t *testing.T) { checkFlags(t, current) }
+func TestCompatFlags(t *testing.T) {
+	facts := flagFacts(t, current)
+	compat.EachReleased(t, func(t *testing.T, b compat.Baseline) { b.Check(t, "flags.txt", facts) })
+}
 
-func TestCompatOutput(t *testing.T) { checkOutput(t, current, current) }
+func TestCompatOutput(t *testing.T) {
+	compat.EachReleased(t, func(t *testing.T, b compat.Baseline) {
+		t.Parallel()
+		checkOutput(t, b, current, current)
+	})
+}
 
 var (
 	helpCommands = regexp.MustCompile(`(?s)\nAvailable Commands:\n(.*?)\n\n`)
@@ -27,13 +35,12 @@ var (
 	helpDefault   = regexp.MustCompile(`\(default [^()]*\)$`)
 )
 
-func checkFlags(t *testing.T, r release) {
-	var facts []string
+func flagFacts(t *testing.T, r release) (facts []string) {
 	for _, program := range []string{"node", "keelctl", "jepsen", "flights"} {
 		facts = append(facts, helpFacts(t, r, program)...)
 		facts = append(facts, fmt.Sprintf("%s with an unknown flag: exit %d", program, r.run(t, program, "--no-such-flag").code))
 	}
-	compat.Check(t, "flags.txt", facts)
+	return facts
 }
 
 // helpFacts lists the aliases, flags and defaults of a command and its subcommands.
@@ -59,8 +66,8 @@ func helpFacts(t *testing.T, r release, command ...string) []string {
 }
 
 // checkOutput compares exit codes, JSON keys and HTTP routes with the baseline's.
-func checkOutput(t *testing.T, server, tools release) {
-	session, err := os.ReadFile(compat.Path("session.txt"))
+func checkOutput(t *testing.T, b compat.Baseline, server, tools release) {
+	session, err := os.ReadFile(b.Path("session.txt"))
 	noError(t, err)
 	o := singleNode(t, server, tools, "rocks")
 	o.args = append(o.args, "--pprof", "--fault-injection")
@@ -75,11 +82,11 @@ func checkOutput(t *testing.T, server, tools release) {
 	facts = append(facts, routeFacts(t, o.n[0].HTTP)...)
 	o.kill(0)
 	facts = append(facts, o.commandFacts("state list --timeout 200ms")...)
-	compat.Check(t, "output.txt", facts)
+	b.Check(t, "output.txt", facts)
 }
 
 func (o operator) commandFacts(command string) []string {
-	r := o.try("--quiet " + strings.ReplaceAll(command, "$RAFT", o.n[0].Raft))
+	r := o.try("--quiet " + strings.NewReplacer("$RAFT", o.n[0].Raft, "$DIR", o.root()).Replace(command))
 	facts := []string{fmt.Sprintf("%s: exit %d", command, r.code)}
 	text := r.stdout
 	if r.code != 0 {

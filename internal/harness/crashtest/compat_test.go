@@ -13,8 +13,8 @@ import (
 	"github.com/keelstate/keelstate/internal/harness/procs"
 )
 
-// The compat_*_test.go files compare this tree's programs with the baseline that
-// internal/harness/compat describes.
+// The compat_*_test.go files compare this tree's programs with the baselines that
+// internal/harness/compat lists.
 
 // release is the prefix of a version's programs in the directory of binaries.
 type release string

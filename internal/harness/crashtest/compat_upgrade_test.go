@@ -7,14 +7,20 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/keelstate/keelstate/internal/harness/compat"
 )
 
 // The flights jobs of both releases run through the whole upgrade.
-func TestCompatRollingUpgrade(t *testing.T) {
+func TestCompatRollingUpgrade(t *testing.T) { compat.Each(t, upgradeFrom) }
+
+func upgradeFrom(t *testing.T, b compat.Baseline) {
+	baseline := built(b)
 	current.program(t, "node")
 	current.program(t, "flights")
 	o := operator{placeNodes(t, baseline.program(t, "node"), "rocks"), current}
@@ -42,7 +48,9 @@ func TestCompatRollingUpgrade(t *testing.T) {
 	})
 	step("upgrade n3", func() {
 		o.restartAs(2, current)
-		o.expectRefusal("node rejoin n3 --yes", "keelctl cluster upgrade finalize")
+		if b.ClusterVersion == 1 {
+			o.expectRefusal("node rejoin n3 --yes", "keelctl cluster upgrade finalize")
+		}
 	})
 	step("downgrade n1", func() {
 		o.restartAs(0, baseline)
@@ -80,6 +88,37 @@ func TestCompatRollingUpgrade(t *testing.T) {
 	o.do("shard compact 1")
 	o.terminate(0)
 	expectNativeParts(t, o.n[0].Dir)
+}
+
+// A cluster without a majority cannot finalize an upgrade, so the survivor's new
+// program must recover it from what the baseline wrote.
+func TestCompatRecoveryOfAnOldCluster(t *testing.T) {
+	compat.Each(t, func(t *testing.T, b compat.Baseline) {
+		if b.ClusterVersion < 3 {
+			return
+		}
+		o := operator{placeNodes(t, built(b).program(t, "node"), "rocks"), built(b)}
+		o.args = []string{"--object-store=file://" + filepath.Join(o.root(), "objects")}
+		for i := range o.n {
+			o.start(i)
+		}
+		o.do(strings.Join(o.initArgs(2), " "))
+		o.healthy()
+		o.writeRound(b, 1)
+		want := o.content(b)
+		o.agree()
+		for i := range o.n {
+			o.kill(i)
+		}
+
+		o.tools, o.endpoints = current, o.endpoints[:1]
+		o.startAs(0, current)
+		o.do("cluster recover --lost n2,n3 --yes")
+		if got := o.content(b); !slices.Equal(got, want) {
+			t.Errorf("content:\n%s\nthe baseline had:\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+		}
+		o.expectHiddenParts(b, 1)
+	})
 }
 
 func (o operator) startAs(i int, r release) {

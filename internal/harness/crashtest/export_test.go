@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	keel "github.com/keelstate/keelstate/client"
+	"github.com/keelstate/keelstate/internal/harness/compat"
 )
 
 // treeHash covers the names, modification times and contents below a directory.
@@ -263,36 +264,35 @@ func TestKillThenExportTakesTheNewestDirectory(t *testing.T) {
 
 // One file of each kind is damaged in turn. The export is then right, or it fails.
 func TestCompatExportOfADamagedSourceIsRightOrFails(t *testing.T) {
-	for _, engine := range fixtureEngines {
-		t.Run(engine, func(t *testing.T) {
-			t.Parallel()
-			o, f := unpackFixture(t, engine)
-			objects, want := filepath.Join(o.root(), "objects"), map[string]string{}
-			sources := map[string]string{o.n[0].Dir: o.n[0].Dir}
-			for kind, c := range f.Checkpoints {
-				from := filepath.Join(objects, c.Key)
-				want[from] = o.offline("--from "+from, 0, "")
-				if kind == "savepoint" {
-					sources[from] = filepath.Dir(from)
-				}
+	eachFixture(t, func(t *testing.T, b compat.Baseline, engine string) {
+		o, f := unpackFixture(t, b, engine)
+		objects, want := filepath.Join(o.root(), "objects"), map[string]string{}
+		sources := map[string]string{o.n[0].Dir: o.n[0].Dir}
+		for kind, c := range f.Checkpoints {
+			from := filepath.Join(objects, c.Key)
+			want[from] = o.offline("--from "+from, 0, "")
+			if kind == "savepoint" {
+				sources[from] = filepath.Dir(from)
 			}
-			want[o.n[0].Dir] = o.offline("--from "+o.n[0].Dir, 0, "")
-			o.exports(want)
-			for _, from := range slices.Sorted(maps.Keys(sources)) {
+		}
+		want[o.n[0].Dir] = o.offline("--from "+o.n[0].Dir, 0, "")
+		o.exports(want)
+		for _, from := range slices.Sorted(maps.Keys(sources)) {
+			if b.ClusterVersion == 3 { // it has every kind of file
 				o.damageEachFile(from, sources[from], want[from])
 			}
-			o.start(0)
-			o.healthy()
-			if o.do("export") != want[o.n[0].Dir] {
-				t.Error("the directory's export differs from the node's")
-			}
-			earlier := f.Checkpoints["changelog"]
-			o.do(fmt.Sprintf("checkpoint rollback %d --yes", earlier.Number))
-			live := o.do("export")
-			o.kill(0)
-			o.exports(map[string]string{filepath.Join(objects, earlier.Key): live, o.n[0].Dir: live})
-		})
-	}
+		}
+		o.start(0)
+		o.healthy()
+		if o.do("export") != want[o.n[0].Dir] {
+			t.Error("the directory's export differs from the node's")
+		}
+		earlier := f.Checkpoints["changelog"]
+		o.do(fmt.Sprintf("checkpoint rollback %d --yes", earlier.Number))
+		live := o.do("export")
+		o.kill(0)
+		o.exports(map[string]string{filepath.Join(objects, earlier.Key): live, o.n[0].Dir: live})
+	})
 }
 
 var numbers = regexp.MustCompile(`[0-9a-f]{8,}|\d+`)
