@@ -351,3 +351,9 @@ func (n *Node) MuteGroup(g base.GroupID) {
 		group.Wire.Mute(true)
 	}
 }
+
+// CalledByMember says that a member of a cluster has just connected to this empty node.
+func (n *Node) CalledByMember() bool {
+	_, called := n.caller.recent()
+	return called
+}

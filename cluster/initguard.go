@@ -13,21 +13,56 @@ import (
 
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster/internal/system"
+	"github.com/keelstate/keelstate/cluster/transport"
 	"github.com/keelstate/keelstate/internal/base"
 )
 
 // What keeps a node that lost its disk from starting a second cluster, and from answering for one.
 
-const emptyPeersPause = 100 * time.Millisecond
+const (
+	emptyPeersPause = 100 * time.Millisecond
+	// callerMemory is longer than the pause between a member's attempts to reach a peer.
+	callerMemory = 3 * time.Second
+)
+
+// lastCaller is the member of a cluster that last connected while this node had none. A
+// cluster that has grown from this node is not among the listed nodes, but keeps calling.
+type lastCaller struct {
+	mu   sync.Mutex
+	peer transport.Identity
+	at   time.Time
+}
+
+func (c *lastCaller) note(peer transport.Identity) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.peer, c.at = peer, time.Now()
+}
+
+func (c *lastCaller) recent() (transport.Identity, bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.peer, !c.at.IsZero() && time.Since(c.at) < callerMemory
+}
 
 // awaitEmptyPeers returns nothing once a majority of the listed nodes, this one included, is
 // known to belong to no cluster. If ctx ends first, the reply says what is missing.
 func (n *Node) awaitEmptyPeers(ctx context.Context, listed map[base.NodeID]string) (*FoundReply, error) {
+	if len(listed) == 0 { // nobody to ask, so give the members of a former cluster time to call
+		select {
+		case <-time.After(3*n.opts.CheckInterval/2 - time.Since(n.started)):
+		case <-ctx.Done():
+			return &FoundReply{Phase: meta.PhaseFoundAdmit, Problem: "the node has only just started"}, nil
+		}
+	}
 	var silent []string
 	for {
 		now, err := n.silentPeers(ctx, listed)
 		if n.Identity().Cluster != "" { // another init was faster, and the peers are its members
 			return nil, nil
+		}
+		if peer, called := n.caller.recent(); called && err == nil {
+			err = n.clusterExists(peer.Node, peer.Cluster)
 		}
 		if err != nil || 2*len(now) <= len(listed) {
 			return nil, err

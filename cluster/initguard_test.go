@@ -59,6 +59,16 @@ func TestFirstInitOfAGrownClusterIsRefusedThroughGossip(t *testing.T) {
 	m.initIsRefused(0, first, "node replace n1")
 }
 
+func TestFirstInitOfAGrownClusterIsRefusedWithoutGossip(t *testing.T) {
+	t.Parallel()
+	m := &members{newKit(t, testcluster.Options{Nodes: 1}), 0}
+	first := m.Spec()
+	m.change(meta.OperationAdd, m.Add(""))
+	m.emptyDisk(0)
+	eventually(t, "the other node has called", m.Node(0).CalledByMember)
+	m.initIsRefused(0, first, "node replace n1")
+}
+
 func TestUnfinishedInitDoesNotPassForAnEmptyCluster(t *testing.T) {
 	t.Parallel()
 	k := newKit(t, testcluster.Options{Unfounded: true})

@@ -62,6 +62,7 @@ type Node struct {
 	recovery  *recovery.Manager
 	restores  restorePlans
 	addresses addressBook
+	caller    lastCaller
 	leaders   leaderTable
 	remover   *remover
 	witness   *witness

@@ -82,7 +82,7 @@ func (n *Node) openTransport() error {
 	t, err := transport.New(transport.Options{
 		Network: n.opts.Network, ListenAddr: n.opts.RaftAddr,
 		Identity: transport.Identity{Cluster: id.Cluster, Node: id.Node, Disk: id.Disk, Engine: id.Engine},
-		Resolver: n.resolve, CheckPeer: n.checkPeer, Logger: n.logger, Registerer: n.opts.Registerer,
+		Resolver: n.resolve, CheckPeer: n.checkPeer, CalledByMember: n.caller.note, Logger: n.logger, Registerer: n.opts.Registerer,
 		PingInterval: pingInterval(n.opts.ElectionTimeout), OtherAddrs: n.otherAddrs, Introducer: n.witness,
 		GroupQueueBytes: int(n.opts.Memory.Limit(memory.Appends)),
 	})

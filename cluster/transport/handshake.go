@@ -121,6 +121,9 @@ func (t *Transport) judgePeer(peer Identity, listening bool) (restricted bool, e
 	case peer.Node == own.Node:
 		return false, fmt.Errorf("checking peer %s: another process uses this node's id: %w", peer.Node, base.ErrIdentity)
 	case own.Cluster == "" && listening:
+		if peer.Cluster != "" && t.opts.CalledByMember != nil {
+			t.opts.CalledByMember(peer)
+		}
 		return true, nil
 	case own.Cluster != "" && peer.Cluster == "" && !listening:
 		// Only the disk can be wrong about a node that is yet to be admitted.

@@ -35,6 +35,9 @@ type Options struct {
 	// was dialled to admit it, against the cluster's record (node and disk) when a
 	// connection is made. Nil accepts every peer. It must not block for long.
 	CheckPeer func(Identity) error
+	// CalledByMember is told when a member of a cluster connects while this node
+	// belongs to none. It may be nil.
+	CalledByMember func(Identity)
 	// OtherAddrs gives further addresses of a node, which are tried when the
 	// Resolver's fails. It may be nil, and must not block.
 	OtherAddrs func(base.NodeID) []string
