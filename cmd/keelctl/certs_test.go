@@ -53,6 +53,7 @@ func TestCertsCommands(t *testing.T) {
 		{"certs revoke", exitUsage, "either NAME or --serial"},
 		{"certs revoke --serial xyz", exitUsage, "hexadecimal"},
 		{"certs revoke ann --certs-dir none", exitUsage, "CA's directory"},
+		{"certs revoke ann --certs-dir certs/app", exitUsage, "belongs to a node or client"},
 		{"state list --certs-dir certs", exitPermission, "keelctl certs client"},
 		{"state list --certs-dir certs/app --timeout 1m", exitPermission, "does not use TLS"},
 	} {

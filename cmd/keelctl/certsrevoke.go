@@ -28,6 +28,10 @@ To undo a revocation, remove its line and copy the file again.`,
 			if _, err := os.Stat(filepath.Join(dir, certs.CAFile)); err != nil {
 				return usage(fmt.Errorf("%w; set --certs-dir to the CA's directory", err))
 			}
+			// A list that began in a node's or client's directory would replace the CA's when copied.
+			if _, err := os.Stat(filepath.Join(dir, certs.CertFile)); err == nil {
+				return usage(fmt.Errorf("%s belongs to a node or client; set --certs-dir to the CA's directory", dir))
+			}
 			entry, err := certs.Revoke(dir, name, serial)
 			if errors.Is(err, fs.ErrInvalid) {
 				return usage(fmt.Errorf("--serial: %.80q is not a hexadecimal number, as from openssl x509 -serial", serial))
