@@ -59,7 +59,7 @@ func (c *Checkpoint) misplaced(key string) string {
 	if c.Savepoint || key == c.Key() {
 		return ""
 	}
-	return fmt.Sprintf("it is of checkpoint %d of cluster %s", c.Number, c.ClusterID)
+	return fmt.Sprintf("it is of checkpoint %d of cluster %s, which must be at %s", c.Number, c.ClusterID, c.Key())
 }
 
 // resolve returns the key of an object that the checkpoint or a manifest of it

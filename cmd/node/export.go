@@ -89,6 +89,8 @@ func (o *exportFlags) check(args []string, c *config) (s exportSource, err error
 		return s, usagef("--from: name a checkpoint, a savepoint or the data directory of a stopped node")
 	case len(args) > 2 || slices.Contains(args, "") || o.file == "":
 		return s, usagef("give at most KEYSPACE and NAME; they and --file must not be empty")
+	case strings.HasSuffix(strings.TrimSuffix(strings.ToLower(o.file), ".gz"), ".csv"):
+		return s, usagef("--file: this command writes only JSON Lines; name a .jsonl file, or import that and use keelctl export --format csv")
 	case o.file == "-" || err != nil:
 	case !info.Mode().IsRegular():
 		return s, usagef("--file: %s is not a regular file; name one, or redirect stdout", o.file)

@@ -37,6 +37,7 @@ func TestExportFromABucket(t *testing.T) {
 		{"--from " + uri + " --from " + uri, exitUsage, "only those can be combined"},
 		{"--from " + p.conf.dataDir, exitFailed, "a node is running"},
 		{"--from " + p.conf.dataDir + " --file " + p.conf.dataDir + "/out", exitUsage, "outside the source"},
+		{"--from " + uri + " --file " + filepath.Join(t.TempDir(), "out.csv"), exitUsage, "only JSON Lines"},
 		{"shop", exitUsage, "--from"},
 	} {
 		code, stdout, stderr := here(nil, append([]string{"export", endpoint}, strings.Fields(tc.args)...)...)

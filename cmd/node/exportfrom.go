@@ -70,6 +70,9 @@ func locate(from []string, c *config) (s exportSource, err error) {
 	if path.Base(*root) == "_metadata" {
 		*root = strings.TrimSuffix(strings.TrimSuffix(*root, "_metadata"), "/")
 	}
+	if err := checkCopy(s.objects.dir); err != nil {
+		return s, usagef("--from: %w", err)
+	}
 	// A savepoint's folder is a store of its own.
 	if s.name = "_metadata"; checkpointName.MatchString(*root) {
 		m := checkpointName.FindStringSubmatch(*root)
@@ -79,6 +82,26 @@ func locate(from []string, c *config) (s exportSource, err error) {
 		*root = cmp.Or(*root, "/")
 	}
 	return s, nil
+}
+
+// checkCopy explains local paths that lie beside or above a backup, which would otherwise
+// look missing or damaged. dir is empty for a bucket.
+func checkCopy(dir string) error {
+	if dir == "" {
+		return nil
+	}
+	if raw, err := os.ReadFile(filepath.Join(dir, "_metadata")); err == nil {
+		if c, err := snapshot.DecodeCheckpoint(raw); err == nil && !c.Savepoint && filepath.Base(filepath.Dir(filepath.Dir(dir))) != string(c.ClusterID) {
+			return fmt.Errorf("a checkpoint shares files with others, so it must stay in its cluster's whole folder, and that must be named %s; a savepoint can be copied alone", c.ClusterID)
+		}
+		return nil
+	}
+	for _, pattern := range []string{"*/" + cluster.IdentityFile, "checkpoints/*/_metadata", "*/checkpoints/*/_metadata", "*/_metadata", "*/savepoints/*/_metadata", "savepoints/*/_metadata"} {
+		if found, _ := fs.Glob(os.DirFS(dir), pattern); len(found) > 0 {
+			return fmt.Errorf("%s is not itself a data directory, checkpoint or savepoint; name one, such as %s", dir, filepath.Join(dir, path.Dir(found[len(found)-1])))
+		}
+	}
+	return nil
 }
 
 // contains says that writing to a path would change the source.
@@ -125,10 +148,10 @@ func (s exportSource) withRemedy(err error) error {
 	case damaged && len(s.dirs) > 0:
 		return fmt.Errorf("the data directory is damaged or incomplete: %w; export from another node's directory or from a checkpoint", err)
 	case damaged:
-		return fmt.Errorf("the backup is damaged: %w; copy it again or use another one; keelstate-node debug checkpoint verify --full lists all bad objects", err)
+		return fmt.Errorf("the backup is damaged: %w; copy it again or use another one; keelstate-node debug checkpoint verify --help tells how to list all bad objects", err)
 	case errors.Is(err, base.ErrNotFound) && len(s.dirs) == 0:
-		return fmt.Errorf("the backup is missing or incomplete: %w; give a data directory or the uri that keelctl checkpoint show prints; "+
-			"a copy needs a savepoint's whole folder, or for a checkpoint the cluster's", err)
+		return fmt.Errorf("the backup is missing or incomplete: %w; give a data directory, a checkpoint's or savepoint's URI, or CLUSTER/NUMBER with --object-store; "+
+			"a copy must be a savepoint's whole folder or a cluster's whole folder", err)
 	}
 	return err
 }

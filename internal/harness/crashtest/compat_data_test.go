@@ -183,7 +183,10 @@ func TestCompatDataDirectory(t *testing.T) {
 
 		earlier := f.Checkpoints["incremental"]
 		o.do(fmt.Sprintf("checkpoint rollback %d --yes", earlier.Number))
-		o.expectContent(b, earlier.Content)
+		// A rollback keeps the newest schemas.
+		isDeclaration := func(line string) bool { return strings.HasPrefix(line, "state list:") }
+		want := slices.Concat(slices.DeleteFunc(earlier.Content, isDeclaration), slices.DeleteFunc(f.Content, func(line string) bool { return !isDeclaration(line) }))
+		o.expectContent(b, slices.Sorted(slices.Values(want)))
 		o.expectHiddenParts(b, 2)
 		o.do("reducing add k sum 1 --key a")
 		o.do("checkpoint create")

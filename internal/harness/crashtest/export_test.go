@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net/http"
 	"os"
+	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -291,7 +292,9 @@ func TestCompatExportOfADamagedSourceIsRightOrFails(t *testing.T) {
 		o.do(fmt.Sprintf("checkpoint rollback %d --yes", earlier.Number))
 		live := o.do("export")
 		o.kill(0)
-		o.exports(map[string]string{filepath.Join(objects, earlier.Key): live, o.n[0].Dir: live})
+		// A rollback keeps the newest schema.
+		from, withSchema := filepath.Join(objects, earlier.Key), regexp.MustCompile(`.*"name":"record".*`)
+		o.exports(map[string]string{from: withSchema.ReplaceAllLiteralString(live, withSchema.FindString(want[from])), o.n[0].Dir: live})
 	})
 }
 
@@ -328,4 +331,17 @@ func (o operator) damageEachFile(from, dir, want string) {
 	if refused == 0 {
 		o.t.Errorf("no damage to %s was noticed", dir)
 	}
+}
+
+func TestCompatExportExplainsAMisplacedBackup(t *testing.T) {
+	compat.EachReleased(t, func(t *testing.T, b compat.Baseline) {
+		o, f := unpackFixture(t, b, "mem")
+		objects := filepath.Join(o.root(), "objects")
+		cluster, checkpoint, _ := strings.Cut(path.Dir(f.Checkpoints["incremental"].Key), "/")
+		for _, above := range []string{o.root(), objects, filepath.Join(objects, cluster)} {
+			o.offline("--from "+above, 2, "name one, such as "+above)
+		}
+		noError(t, os.Rename(filepath.Join(objects, cluster), filepath.Join(objects, "renamed")))
+		o.offline("--from "+filepath.Join(objects, "renamed", checkpoint), 2, "must be named "+cluster)
+	})
 }
