@@ -83,7 +83,7 @@ func (a *app) recoverCluster(cmd *cobra.Command, req *keelstatepb.RecoverCluster
 	case op.GetPhase() == phaseFailed:
 		return &unhealthy{progress(op)}
 	case op.GetDone() && plan.GetOperation() != 0:
-		a.prose("the cluster serves with fewer replicas; start empty nodes, then run: keelctl node add ID=RAFT-ADDR, and: keelctl cluster rebalance")
+		a.prose("the cluster serves without the lost nodes; to replace them, start empty nodes, then run: keelctl node add ID=RAFT-ADDR, and: keelctl cluster rebalance")
 	}
 	return stillRunning(op)
 }

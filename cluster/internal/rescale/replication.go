@@ -105,7 +105,7 @@ func (l *layout) resize(want int, shrink bool) (moves []meta.Move, stuck []error
 			to := l.bestTarget(id, "")
 			if to == "" {
 				stuck = append(stuck, refuse(base.ErrPrecondition, "node", "shard %s can get only %d of %d replicas, because no other node answers and is idle; "+
-					"start the nodes that are down, wait for their operations, or add a node (keelctl node add)", id, len(s.nodes), want))
+					"start the nodes that are down, wait for their operations, undo a drain (keelctl node drain ID --undo), or add a node (keelctl node add)", id, len(s.nodes), want))
 				break
 			}
 			moves = append(moves, l.add(id, to))
