@@ -97,9 +97,9 @@ func (r *replica) status() GroupStatus {
 	}
 	if st.State == "leader" { // a follower that catches up applies faster than clients write
 		st.OpsPerSecond = r.load.perSecond()
-	}
-	if o, err := r.Leading(); err == nil && !r.node.opts.ManualClock {
-		st.ClockAhead = o.Clock.Ahead()
+		if o, err := r.Leading(); err == nil && !r.node.opts.ManualClock {
+			st.ClockAhead = o.Clock.Ahead()
+		}
 	}
 	for _, d := range h.Declarations() {
 		st.States = append(st.States, uint32(d.ID))
