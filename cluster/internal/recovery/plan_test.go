@@ -83,7 +83,7 @@ func TestEachKeyGroupContinuesFromItsNewestCopy(t *testing.T) {
 			Age: Age{Epoch: epoch, Last: raftgroup.Position{Term: term, Index: index}}}
 	}
 	for want, copies := range map[string][]Copy{
-		"S2 [0,8) replica n2":                       {replica("n1", 1, 0, 8, 1, 1, 90), replica("n2", 1, 0, 8, 1, 2, 10)},
+		"S2 [0,8) replica n2":                      {replica("n1", 1, 0, 8, 1, 1, 90), replica("n2", 1, 0, 8, 1, 2, 10)},
 		"S2 [0,4) replica n2; S3 [4,8) replica n1": {replica("n1", 1, 0, 8, 1, 5, 90), replica("n2", 1, 0, 4, 2, 1, 10)},
 		"S8 [0,4) nothing n1; S9 [4,8) replica n2": {replica("n2", 7, 4, 8, 2, 1, 10)},
 	} {

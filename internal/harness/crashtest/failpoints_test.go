@@ -138,8 +138,12 @@ func (c *run) arm(skip int, which ...int) {
 	c.t.Helper()
 	c.t.Logf("arming %v, skip %d", c.ids(which), skip)
 	for _, i := range which {
-		if _, err := c.n[i].Failpoints(c.t.Context(), http.MethodPost, fmt.Sprintf("%s=crash@%d", c.point, skip)); err != nil && !c.ended(i) {
-			c.t.Fatalf("arming %s: %v", c.n[i].ID, err)
+		if _, err := c.n[i].Failpoints(c.t.Context(), http.MethodPost, fmt.Sprintf("%s=crash@%d", c.point, skip)); err != nil {
+			select { // it may crash before it has answered
+			case <-c.n[i].Done():
+			case <-time.After(20 * time.Second):
+				c.t.Fatalf("arming %s: %v", c.n[i].ID, err)
+			}
 		}
 	}
 }

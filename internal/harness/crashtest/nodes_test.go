@@ -138,6 +138,9 @@ func (c *nodes) end() {
 			continue
 		}
 		if b, err := os.ReadFile(c.n[i].Log); err == nil {
+			if crash := bytes.Index(b, []byte("\npanic: ")); crash >= 0 { // the stacks of all goroutines follow
+				b = b[:min(len(b), crash+3000)]
+			}
 			c.t.Logf("the end of the log of %s:\n%s", c.n[i].ID, b[max(0, len(b)-6000):])
 		}
 	}
