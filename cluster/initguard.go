@@ -61,7 +61,7 @@ func (n *Node) awaitEmptyPeers(ctx context.Context, listed map[base.NodeID]strin
 		if n.Identity().Cluster != "" { // another init was faster, and the peers are its members
 			return nil, nil
 		}
-		if peer, called := n.caller.recent(); called && err == nil {
+		if peer, called := n.caller.recent(); called && len(listed) == 0 && err == nil {
 			err = n.clusterExists(peer.Node, peer.Cluster)
 		}
 		if err != nil || 2*len(now) <= len(listed) {

@@ -70,14 +70,19 @@ func (m *midway) interrupt(req cluster.RescaleRequest, phase string, cut func())
 	m.t.Helper()
 	var once sync.Once
 	var reached atomic.Bool
+	begun := make(chan struct{}) // a cut before that would lose the reply
 	f := func(now string) {
 		if now == phase {
+			<-begun
 			once.Do(cut)
 			reached.Store(true)
 		}
 	}
 	m.at.Store(&f)
-	operation = m.begin(req)
+	func() {
+		defer close(begun)
+		operation = m.begin(req)
+	}()
 	eventually(m.t, "the operation reaches the phase "+phase, reached.Load)
 	return operation
 }
