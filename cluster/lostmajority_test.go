@@ -262,10 +262,14 @@ func newUnreplicated(t *testing.T, engine string) (k *checkpointKit, m *members,
 	}
 }
 
-func (k *checkpointKit) loseMetadataOf(c *cluster.CheckpointInfo) {
+// loseMetadata takes a range, because one request can make two checkpoints if the
+// outcome of its first proposal is unknown.
+func (k *checkpointKit) loseMetadata(first, last uint64) {
 	k.t.Helper()
-	if err := k.objects.Delete(k.ctx(), snapshot.MetadataKey(k.Node(0).Identity().Cluster, c.Number)); err != nil {
-		k.t.Fatal(err)
+	for number := first; number <= last; number++ {
+		if err := k.objects.Delete(k.ctx(), snapshot.MetadataKey(k.Node(0).Identity().Cluster, number)); err != nil {
+			k.t.Fatal(err)
+		}
 	}
 }
 
@@ -299,7 +303,7 @@ func TestOneLostShardContinuesFromTheNewestWholeCheckpoint(t *testing.T) {
 		m.putAll(1)
 		whole := k.mustCreate()
 		m.putAll(2)
-		k.loseMetadataOf(k.mustCreate())
+		k.loseMetadata(whole.Number+1, k.mustCreate().Number)
 		m.putAll(3)
 		req := m.lose(2)
 
@@ -375,7 +379,7 @@ func TestRecoveryWhoseSourceIsLostIsPlannedAgain(t *testing.T) {
 	k.failFetchesOfARecovery()
 	first := m.requestRecovery(req)
 	m.awaitPhase(first.Operation, meta.PhaseRecoverRebuild, "cannot build")
-	k.loseMetadataOf(only)
+	k.loseMetadata(1, only.Number)
 	k.faults(func(fault.Op, string) fault.Fault { return fault.Fault{} })
 	req.AllowEmpty = true
 	m.recoverFrom(req)

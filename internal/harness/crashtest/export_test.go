@@ -8,7 +8,6 @@ import (
 	"maps"
 	"net/http"
 	"os"
-	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -337,7 +336,7 @@ func TestCompatExportExplainsAMisplacedBackup(t *testing.T) {
 	compat.EachReleased(t, func(t *testing.T, b compat.Baseline) {
 		o, f := unpackFixture(t, b, "mem")
 		objects := filepath.Join(o.root(), "objects")
-		cluster, checkpoint, _ := strings.Cut(path.Dir(f.Checkpoints["incremental"].Key), "/")
+		cluster, checkpoint, _ := strings.Cut(f.Checkpoints["incremental"].Key, "/")
 		for _, above := range []string{o.root(), objects, filepath.Join(objects, cluster)} {
 			o.offline("--from "+above, 2, "name one, such as "+above)
 		}
