@@ -56,7 +56,8 @@ func (s *RawState) AddOp(it RawItem) Mutation {
 }
 
 // Each calls f for all that the state holds, in the order of Scan, until f fails.
-// Accumulators are read after their keys, so they may be of a later instant.
+// Accumulators are read after their keys, so they may be of a later instant, but not of
+// a later incarnation: a rollback ends the call with ErrIncarnation.
 func (s *RawState) Each(ctx context.Context, f func(RawItem) error) error {
 	const keysPerRead = 128
 	c, d := s.h.client, s.h.decl
@@ -68,7 +69,8 @@ func (s *RawState) Each(ctx context.Context, f func(RawItem) error) error {
 	// A scan returns results, and fails at a sum that is out of range.
 	folded := d.Function == "sum" || d.Kind == KindAggregating && !slices.Contains([]string{"min", "max", ClientFunction}, d.Function)
 	var keys []RawItem
-	for pb, err := range c.scanGroups(ctx, &keelstatepb.ScanRequest{State: d.ID, KeysOnly: folded}, keygroup.FullRange(c.topo.Load().table.M())) {
+	scan := &keelstatepb.ScanRequest{State: d.ID, KeysOnly: folded}
+	for pb, err := range c.scanGroups(ctx, scan, keygroup.FullRange(c.topo.Load().table.M())) {
 		if err != nil {
 			return err
 		}
@@ -77,16 +79,16 @@ func (s *RawState) Each(ctx context.Context, f func(RawItem) error) error {
 		if !folded {
 			err = f(it)
 		} else if keys = append(keys, it); len(keys) == keysPerRead {
-			err, keys = s.eachAccumulator(ctx, keys, f), nil
+			err, keys = s.eachAccumulator(ctx, scan.Incarnation, keys, f), nil
 		}
 		if err != nil {
 			return err
 		}
 	}
-	return s.eachAccumulator(ctx, keys, f)
+	return s.eachAccumulator(ctx, scan.Incarnation, keys, f)
 }
 
-func (s *RawState) eachAccumulator(ctx context.Context, keys []RawItem, f func(RawItem) error) error {
+func (s *RawState) eachAccumulator(ctx context.Context, incarnation uint64, keys []RawItem, f func(RawItem) error) error {
 	if len(keys) == 0 {
 		return nil
 	}
@@ -99,6 +101,9 @@ func (s *RawState) eachAccumulator(ctx context.Context, keys []RawItem, f func(R
 	}
 	if err := b.Do(ctx); err != nil && !errors.Is(err, ErrOutOfRange) {
 		return err
+	}
+	if s.h.client.topo.Load().incarnation != incarnation { // reads follow the topology, which never goes back
+		return newError(ErrIncarnation, OutcomeNotApplied, "the cluster was rolled back or recovered during the scan; scan again")
 	}
 	for i, it := range keys {
 		result, acc := results[i], accumulators[i]

@@ -1,8 +1,10 @@
 import json
 from collections.abc import Callable
 from datetime import datetime, timedelta, timezone
+from typing import Any
+from unittest import mock
 
-from keelstate import INT64, STRING, TTL, Client, Fold
+from keelstate import INT64, STRING, TTL, Client, Error, Fold
 from support import ClusterTest, keelctl
 
 NOON = datetime(2026, 1, 1, 12, tzinfo=timezone.utc)
@@ -12,6 +14,24 @@ class Rollback(ClusterTest):
     def counter(self, client: Client) -> Fold[str, int, int]:
         ttl = TTL(timedelta(hours=1), event_time=True)
         return client.keyspace(self.name, STRING).reducing("n", "sum", INT64, ttl=ttl).at(NOON)
+
+    def test_a_read_in_parts_is_of_one_incarnation(self) -> None:
+        state = self.counter(self.client)
+        number = json.loads(keelctl("checkpoint", "create", "-o", "json"))["number"]
+        state.add("a", 1)
+        state.add("b", 1)
+        read, parts = state._api.read, []
+
+        def one_at_a_time(*queries: Any, **options: Any) -> Any:
+            if len(queries) > 1:
+                raise Error("too_large", "as if the answers were large")
+            parts.append(read(*queries, **options))
+            if len(parts) == 1:
+                keelctl("checkpoint", "rollback", str(number), "--yes")
+            return parts[-1]
+
+        with mock.patch.object(state._api, "read", one_at_a_time):
+            self.assertEqual(state.get_many(["a", "b"]), [None, None])
 
     def test_each_client_is_told_once(self) -> None:
         writes: dict[str, Callable[[Client], object]] = {

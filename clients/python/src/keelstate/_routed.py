@@ -26,15 +26,21 @@ class Routed:
         return result
 
     def read_all(self, queries: list[pb.Query], deadline: float | None = None) -> list[pb.Answer]:
-        """Read in as many parts as it takes for the answers to fit in messages."""
+        """Read in as many parts as it takes for the answers to fit in messages, all in one incarnation."""
         deadline = deadline or self.connection.deadline()
+        while True:
+            parts = self._read_parts(queries, deadline)
+            if len({part.token.incarnation for part in parts}) == 1:
+                return [answer for part in parts for answer in part.answers]
+
+    def _read_parts(self, queries: list[pb.Query], deadline: float) -> list[pb.ReadResult]:
         try:
-            return list(self.read(*queries, deadline=deadline).answers)
+            return [self.read(*queries, deadline=deadline)]
         except Error as e:
             if e.reason != "too_large" or len(queries) < 2:
                 raise
         half = len(queries) // 2
-        return self.read_all(queries[:half], deadline) + self.read_all(queries[half:], deadline)
+        return self._read_parts(queries[:half], deadline) + self._read_parts(queries[half:], deadline)
 
     def write(self, *mutations: pb.Mutation, conditions: Iterable[pb.Precondition] = (),
               in_session: bool = True) -> None:
