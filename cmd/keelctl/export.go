@@ -45,7 +45,11 @@ An export is not a snapshot: stop the writers, or use a savepoint.`,
 			if err != nil {
 				return err
 			}
-			ex, names := &bulk.Exporter{Source: bulk.Cluster(client), Patience: patience}, append(args, "", "")
+			source, err := bulk.Cluster(start, client)
+			if err != nil {
+				return err
+			}
+			ex, names := &bulk.Exporter{Source: source, Patience: patience}, append(args, "", "")
 			if err := ex.Select(start, names[0], names[1]); err != nil {
 				return err
 			}

@@ -138,7 +138,7 @@ func (a *app) runImport(cmd *cobra.Command, path string, o *importFlags) error {
 		return bytesMeter(in.read.Load(), in.size), im.Imported.Load() + im.Skipped.Load()
 	})
 	im.Client, im.Patience, im.Note = a.client, patience, note
-	err = o.loadKeepingBadRows(ctx, in, path)
+	err = im.Run(ctx, func() error { return o.loadKeepingBadRows(ctx, in, path) })
 	stop()
 	switch {
 	case errors.Is(err, io.ErrUnexpectedEOF):

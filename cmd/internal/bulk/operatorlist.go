@@ -125,7 +125,7 @@ func (im *Importer) operatorList(ctx context.Context, o *operatorList) error {
 	ctx, cancel := step(ctx, im.Patience)
 	defer cancel()
 	old := &operatorList{Name: o.Name, ValueType: o.ValueType}
-	if err := cmp.Or(o.normalize(), old.read(ctx, Cluster(im.Client))); err != nil && !errors.Is(err, keel.ErrUndeclared) {
+	if err := cmp.Or(o.normalize(), old.read(ctx, live{im.Client})); err != nil && !errors.Is(err, keel.ErrUndeclared) {
 		return err
 	}
 	if slices.EqualFunc(old.Subtasks, o.Subtasks, sameElements) {

@@ -2,7 +2,6 @@ package bulk
 
 import (
 	"context"
-	"errors"
 
 	keel "github.com/keelstate/keelstate/client"
 )
@@ -22,9 +21,7 @@ type Source interface {
 	Subtasks(ctx context.Context, s keel.NonKeyedState) (each [][][]byte, all [][]byte, err error)
 }
 
-// Cluster returns a running cluster as a Source.
-func Cluster(c *keel.Client) Source { return live{c} }
-
+// live is a running cluster.
 type live struct{ *keel.Client }
 
 func (c live) KeyGroups(ctx context.Context) (int, error) {
@@ -38,7 +35,7 @@ func (c live) Each(ctx context.Context, d keel.Declaration, f func(keel.RawItem)
 
 func (c live) NonKeyedStates(ctx context.Context) ([]keel.NonKeyedState, error) {
 	states, err := c.Client.NonKeyedStates(ctx, "", keel.Linearizable())
-	if errors.Is(err, keel.ErrUnsupported) || errors.Is(err, keel.ErrPrecondition) {
+	if beforeNonKeyed(err) {
 		return nil, nil // before cluster version 2 there is no such state
 	}
 	return states, err
