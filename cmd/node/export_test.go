@@ -1,6 +1,7 @@
 package main
 
 import (
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -9,6 +10,22 @@ import (
 	"github.com/keelstate/keelstate/cluster"
 	"github.com/keelstate/keelstate/internal/harness/s3server"
 )
+
+func TestExportNamesAMissingRaftLog(t *testing.T) {
+	p, _ := startWithStore(t)
+	noError(t, p.foundSelf(testContext(t), cluster.FoundSpec{Shards: 1, Replication: 1}))
+	identity, err := os.ReadFile(filepath.Join(p.conf.dataDir, cluster.IdentityFile))
+	noError(t, err)
+	dir := t.TempDir()
+	noError(t, os.WriteFile(filepath.Join(dir, cluster.IdentityFile), identity, 0o600))
+	for _, how := range []string{"missing", "empty"} {
+		code, stdout, stderr := here(nil, "export", "--from", dir)
+		if code != exitFailed || stdout != "" || strings.Contains(stderr, "rebuilt") || !strings.Contains(stderr, filepath.Join(dir, "raftlog")+" is missing") {
+			t.Errorf("%s: exit %d: %s%s", how, code, stdout, stderr)
+		}
+		noError(t, os.MkdirAll(filepath.Join(dir, "raftlog"), 0o700))
+	}
+}
 
 func TestExportFromABucket(t *testing.T) {
 	server, ctx := s3server.Run(t), testContext(t)

@@ -146,7 +146,7 @@ func (s exportSource) withRemedy(err error) error {
 	case errors.Is(err, base.ErrFormatVersion):
 		return fmt.Errorf("%w; use the release that wrote it, or a newer one", err)
 	case damaged && len(s.dirs) > 0:
-		return fmt.Errorf("the data directory is damaged or incomplete: %w; export from another node's directory or from a checkpoint", err)
+		return fmt.Errorf("the data directory is damaged or incomplete: %w; if it cannot be repaired, export from another node's directory or from a checkpoint", err)
 	case damaged:
 		return fmt.Errorf("the backup is damaged: %w; copy it again or use another one; keelstate-node debug checkpoint verify --help tells how to list all bad objects", err)
 	case errors.Is(err, base.ErrNotFound) && len(s.dirs) == 0:

@@ -22,7 +22,7 @@ func OpenCheckpoint(ctx context.Context, store objectstore.Store, c *snapshot.Ch
 	}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, r.Close())
+			err = errors.Join(withoutRebuilding(err), r.Close())
 		}
 	}()
 	if err := r.readNonKeyed(c.Broadcast, c.Operator); err != nil {

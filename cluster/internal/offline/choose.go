@@ -81,7 +81,7 @@ func whyMissing(v *meta.View, s *meta.Shard, replicas []*replica) string {
 		switch {
 		case rep.id != s.ID:
 		case rep.err != nil:
-			why += fmt.Sprintf("; the replica of %s cannot be read: %v", rep.node.Node, rep.err)
+			why += fmt.Sprintf("; the replica of %s cannot be read: %v", rep.node.Node, withoutRebuilding(rep.err))
 		case rep.machine.Header().Incarnation != v.Cluster().Incarnation:
 			why += fmt.Sprintf("; the replica of %s and the metadata are from different sides of a rollback or recovery", rep.node.Node)
 		}

@@ -85,7 +85,7 @@ func OpenDirectories(ctx context.Context, dirs []Directory, convert Convert, o O
 	}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, r.Close())
+			err = errors.Join(withoutRebuilding(err), r.Close())
 		}
 	}()
 	var nodes []*node
@@ -141,7 +141,12 @@ func (n *node) open() (err error) {
 		options.Seal = raftlog.Seal{Log: boots.Log, Sequence: boots.Own.Head().LogSequence}
 	}
 	logDir, systemDir := n.reader.newDir(), n.reader.newDir()
-	if err := copyFiles(logDir, filepath.Join(n.Path, "raftlog")); err != nil {
+	source := filepath.Join(n.Path, "raftlog")
+	if entries, err := os.ReadDir(source); errors.Is(err, fs.ErrNotExist) || err == nil && !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return !e.IsDir() }) {
+		return fmt.Errorf("its Raft log directory %s is missing or empty, and acknowledged writes may be only there; "+
+			"copy it too, or mount its volume: %w", source, base.ErrDamaged)
+	}
+	if err := copyFiles(logDir, source); err != nil {
 		return err
 	}
 	if n.log, err = raftlog.Open(logDir, options); err != nil {
@@ -149,7 +154,7 @@ func (n *node) open() (err error) {
 	}
 	n.reader.close = append(n.reader.close, n.log.Close)
 	if n.log.ID() != n.RaftLog {
-		return fmt.Errorf("its Raft log is missing, or is that of another node: %w", base.ErrDamaged)
+		return fmt.Errorf("%s lacks its Raft log, or holds that of another node; put the node's own there: %w", source, base.ErrDamaged)
 	}
 	if err := copyFiles(systemDir, filepath.Join(n.Path, "system", strconv.FormatUint(n.SystemGeneration, 10))); err != nil {
 		return err
