@@ -42,6 +42,18 @@ func TestImportSetsBadRowsAside(t *testing.T) {
 	kept("{\"key\":\"j\"\n")
 }
 
+func TestBadRowsKeepTheirMeaning(t *testing.T) {
+	t.Parallel()
+	s, bad := newShell(t, 1), filepath.Join(t.TempDir(), "bad.csv")
+	const flags = " k s --kind value --value-type int64 --encoding windows-1252"
+	s.expect("key;value\na;1\nb;1.200\n", "import -"+flags+" --dry-run --bad-rows "+bad, exitFailed, "ambiguous")
+	s.expect("key;value\na;1\ncaf\xe9;x\n", "import -"+flags+" --bad-rows "+bad, exitDone, "")
+	rows, err := os.ReadFile(bad)
+	s.check(err)
+	s.expect(strings.Replace(string(rows), "x", "2", 1), "import -"+flags+" --id corrected", exitDone, "")
+	s.same(s.do("value get k s --key café -o raw"), "2")
+}
+
 func TestImportNotesANamespaceThatNobodyNamed(t *testing.T) {
 	t.Parallel()
 	s := newShell(t, 1)

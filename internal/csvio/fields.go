@@ -124,12 +124,14 @@ func (r *Reader) couldBeRows(lines []line) bool {
 	}
 	// Prose has a space after each comma, and only a program that quotes doubles quotation marks.
 	spaced := strings.Contains(r.header.Text, separator+" ")
-	rows := 0
+	rows, others := 0, 0
 	for _, l := range lines[1:] {
 		if isRow(l) && (spaced || strings.Count(l.text, separator+" ") < strings.Count(l.text, separator)) {
 			rows++
+		} else if trim(l.text) != "" {
+			others++
 		}
 	}
 	doubled := func(l line) bool { return strings.Contains(l.text, `""`) }
-	return 2*rows >= len(lines) && !slices.ContainsFunc(lines, doubled)
+	return rows > others && !slices.ContainsFunc(lines, doubled)
 }

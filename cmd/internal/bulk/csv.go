@@ -143,7 +143,7 @@ func csvRecords(in io.Reader, d keel.Declaration, c Columns, f Dialect, note fun
 	if len(f.Names) == 0 {
 		headerText = header.Text
 	}
-	r := &csvRow{at: map[string]int{}, text: f.Text, numbers: numbers{decimal: f.Decimal, separator: header.Separator, rows: rows}}
+	r := &csvRow{at: map[string]int{}, text: f.Text, numbers: numbers{decimal: f.Decimal, separator: header.Separator, rows: rows, exported: isExportHeader(header.Text)}}
 	for i, name := range names {
 		r.at[name] = i
 	}
@@ -165,7 +165,11 @@ func csvRecords(in io.Reader, d keel.Declaration, c Columns, f Dialect, note fun
 			return it, 0, r.Refuse("it repeats the header; remove it, or import it with --text keep")
 		}
 		if it, err = r.item(&d, c, nulls); err != nil {
-			return it, 0, r.Refuse(err.Error())
+			bad := r.Refuse(err.Error())
+			if errors.As(err, new(fileError)) {
+				bad.Source = ""
+			}
+			return it, 0, bad
 		}
 		return it, r.Line, nil
 	}, headerText, nil

@@ -55,6 +55,8 @@ func TestNumbersAreReadByTheirColumnOrStopTheImport(t *testing.T) {
 		{"key;value\nb;3,5\na;1.200", none, "b=3.5|line 3", "ambiguous"},
 		{"key;value;tax\na;1.200;0,19", none, "line 2", "ambiguous"},
 		{"key\tvalue\ttax\na\t1.200\t\nb\t7\t0,19", none, "line 2", "ambiguous"},
+		{"key\tvalue\ttax\nb\t7\t0,19\na\t1.200\t", none, "b=7|line 3", "ambiguous"},
+		{"key,value,tax\na,1.200,\"0,19\"", none, "line 2", "ambiguous"},
 		{"key,value\na,1.200\nb,\"3,5\"", none, "line 2", "ambiguous"},
 		{"key,value\na,\"1,200\"\nb,3.5", none, "line 2", "ambiguous"},
 		{"key;value\na;1.200\nb;3,5\nc;1,200", comma, "a=1200|b=3.5|c=1.2|", ""},
@@ -86,6 +88,7 @@ func TestQuotationMarksSwallowNoRows(t *testing.T) {
 	checkTables(t, keygroup.String, []tableCase{
 		{songs, none, "line 2", "line 4 are ambiguous"},
 		{strings.ReplaceAll(songs, "\t", ","), none, "line 2", "--quotes none, else --quotes csv"},
+		{"key,value\na,\"Heroes\n\nb,Low\n\nc,single 12\"", none, "line 2", "ambiguous"},
 		{"key;value\na;\"Heroes\nc;single 12\"", none, "line 2", "ambiguous"},
 		{songs, Dialect{Quotes: csvio.QuotesNone}, `a=\"Heroes|b=Low|c=single 12\|`, ""},
 		{songs, Dialect{Quotes: csvio.QuotesCSV}, `a=Heroes\nb\u0009Low\nc\u0009single 12|`, ""},

@@ -55,7 +55,7 @@ func (im *Importer) wrote(err error) error {
 func (im *Importer) CSV(ctx context.Context, in io.Reader, d keel.Declaration, c Columns, f Dialect) error {
 	return im.keyed(ctx, d, func(d keel.Declaration) (records, error) {
 		next, header, err := csvRecords(in, d, c, f, im.Note)
-		return im.screened(next, c, header), err
+		return im.screened(next, c, f.preamble(header)), err
 	})
 }
 
@@ -67,7 +67,7 @@ func (im *Importer) JSONLines(ctx context.Context, in io.Reader, d keel.Declarat
 	}
 	return im.keyed(ctx, d, func(d keel.Declaration) (records, error) {
 		next, err := r.records(d, c)
-		return im.screened(next, c, ""), err
+		return im.screened(next, c, f.preamble("")), err
 	})
 }
 

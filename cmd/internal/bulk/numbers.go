@@ -60,16 +60,22 @@ type numbers struct {
 	separator rune
 	rows      *lookahead
 	columns   map[int]*columnMarks
+	// commas says that some column has decimal commas.
+	commas bool
+	// exported says that keelctl export wrote the file, in which a cell such as "1,5" is text.
+	exported bool
 }
+
+// fileError is a doubt about the whole file, which skipping the row would hide.
+type fileError struct{ error }
 
 // columnMarks is what the values of a column have shown.
 type columnMarks struct {
 	// point and comma say that a value has, or its groups imply, that decimal mark.
 	point, comma bool
 	// seen holds the marks that appeared in a certain role.
-	seen []byte
-	// commasNearby says that other columns have decimal commas.
-	commasNearby, lookedAhead bool
+	seen        []byte
+	lookedAhead bool
 	// used is the decimal mark by which an unsure value was read.
 	used byte
 }
@@ -106,6 +112,9 @@ func numberAt(row csvio.Record, at int) csvio.Number {
 
 // plain returns a cell without group marks and with a decimal point.
 func (s *numbers) plain(row csvio.Record, at int, float bool) (string, error) {
+	if float {
+		s.noteCommas(row)
+	}
 	n := numberAt(row, at)
 	if n.Unsure == 0 && decimalOf(n) == 0 {
 		return n.Text, nil
@@ -122,8 +131,8 @@ func (s *numbers) plain(row csvio.Record, at int, float bool) (string, error) {
 		case s.decimal != 0 && has != s.decimal && (float || n.Group != 0):
 			return "", fmt.Errorf("%.40q has a point or comma that does not fit --decimal-%s; write it like 1234%c5", row.Field(at), markName(s.decimal), s.decimal)
 		case s.decimal == 0 && c.used != 0 && has != c.used:
-			return "", fmt.Errorf("%.40q shows a decimal %s, but earlier values of its column were read with a decimal %s; "+
-				"correct it, or start over with --decimal-%[2]s", row.Field(at), markName(has), markName(c.used))
+			return "", fileError{fmt.Errorf("%.40q shows a decimal %s, but earlier values of its column were read with a decimal %s; "+
+				"correct it, or start over with --decimal-%[2]s", row.Field(at), markName(has), markName(c.used))}
 		}
 		c.learn(n)
 		return n.Text, nil
@@ -132,8 +141,8 @@ func (s *numbers) plain(row csvio.Record, at int, float bool) (string, error) {
 	if decimal == 0 {
 		s.lookAhead(c, row, at)
 		if decimal = s.infer(c, n.Unsure, float); decimal == 0 {
-			return "", fmt.Errorf("%.40q is ambiguous: add --decimal-%s if it means %s, or --decimal-%s if it means %s", row.Field(at),
-				markName(otherMark(n.Unsure)), n.Thousands(), markName(n.Unsure), strings.TrimSuffix(strings.TrimRight(n.Text, "0"), "."))
+			return "", fileError{fmt.Errorf("%.40q is ambiguous: add --decimal-%s if it means %s, or --decimal-%s if it means %s", row.Field(at),
+				markName(otherMark(n.Unsure)), n.Thousands(), markName(n.Unsure), strings.TrimSuffix(strings.TrimRight(n.Text, "0"), "."))}
 		}
 		c.used = decimal
 	}
@@ -143,6 +152,12 @@ func (s *numbers) plain(row csvio.Record, at int, float bool) (string, error) {
 	return n.Text + "0", nil // a fourth decimal leaves no doubt
 }
 
+func (s *numbers) noteCommas(row csvio.Record) {
+	s.commas = s.commas || !s.exported && s.decimal == 0 && slices.ContainsFunc(row.All, func(cell string) bool {
+		return len(cell) < 64 && strings.Contains(cell, ",") && csvio.ReadNumber(strings.TrimSpace(cell)).Decimal == ','
+	})
+}
+
 func (s *numbers) lookAhead(c *columnMarks, row csvio.Record, at int) {
 	if c.lookedAhead {
 		return
@@ -150,10 +165,7 @@ func (s *numbers) lookAhead(c *columnMarks, row csvio.Record, at int) {
 	c.lookedAhead = true
 	look := func(row csvio.Record) {
 		c.learn(numberAt(row, at))
-		// Between commas, a cell such as "1,5" is more likely text.
-		c.commasNearby = c.commasNearby || s.separator != ',' && slices.ContainsFunc(row.All, func(cell string) bool {
-			return strings.Contains(cell, ",") && csvio.ReadNumber(strings.TrimSpace(cell)).Decimal == ','
-		})
+		s.noteCommas(row)
 	}
 	look(row)
 	for row := range s.rows.coming() {
@@ -168,7 +180,7 @@ func (s *numbers) infer(c *columnMarks, unsure byte, float bool) byte {
 		return '.'
 	case shown:
 		return ','
-	case float && unsure == '.' && !c.comma && (c.point || s.separator != ';' && !c.commasNearby):
+	case float && unsure == '.' && !c.comma && (c.point || s.separator != ';' && !s.commas):
 		return '.' // as programs write it; semicolons come with decimal commas
 	}
 	return 0

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 
 	keel "github.com/keelstate/keelstate/client"
 	"github.com/keelstate/keelstate/internal/csvio"
@@ -18,15 +19,27 @@ func skippable(err error) (*csvio.LineError, bool) {
 	return bad, ok && bad.Source != ""
 }
 
-// screened sets the bad rows of a user's own file aside, below its header, and notes a
+// preamble is what precedes the bad rows. Decoded ones are UTF-8, and the byte order mark
+// keeps an import with the same flags from decoding them again.
+func (f Dialect) preamble(header string) string {
+	if header != "" {
+		header += "\n"
+	}
+	if f.Encoding != nil {
+		return "\ufeff" + strings.TrimPrefix(header, "\ufeff")
+	}
+	return header
+}
+
+// screened sets the bad rows of a user's own file aside, below a preamble, and notes a
 // namespace that the user did not ask for.
-func (im *Importer) screened(next records, c Columns, header string) records {
+func (im *Importer) screened(next records, c Columns, preamble string) records {
 	noted := c.Namespace != ""
 	return func() (keel.RawItem, int64, error) {
 		for {
 			it, line, err := next()
 			if bad, ok := skippable(err); ok && im.BadRows != nil {
-				if err := im.reject(bad, header); err != nil {
+				if err := im.reject(bad, preamble); err != nil {
 					return it, line, err
 				}
 				continue
@@ -40,10 +53,10 @@ func (im *Importer) screened(next records, c Columns, header string) records {
 	}
 }
 
-func (im *Importer) reject(bad *csvio.LineError, header string) error {
+func (im *Importer) reject(bad *csvio.LineError, preamble string) error {
 	text, n := bad.Source+"\n", im.Rejected.Add(1)
-	if n == 1 && header != "" {
-		text = header + "\n" + text
+	if n == 1 {
+		text = preamble + text
 	}
 	if _, err := io.WriteString(im.BadRows, text); err != nil {
 		return fmt.Errorf("keeping the bad row of line %d: %w", bad.Line, err)
