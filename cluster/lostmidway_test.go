@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -253,5 +254,29 @@ func TestHealthyShardInTheMiddleOfAMoveKeepsItsGroup(t *testing.T) {
 	if s := m.topology().Shards[0]; s.ID != 1 || len(s.Replicas) != 2 {
 		t.Fatalf("%+v", s)
 	}
+	m.wantAll(1)
+}
+
+func TestDrainContinuesWhenAShardLosesItsQuorumDuringItsMove(t *testing.T) {
+	t.Parallel()
+	m := newMidway(t, testcluster.Options{Nodes: 5, Shards: 5})
+	drain := m.stall(1, nodeChange(meta.OperationDrain, 0))
+	m.Stop(1)
+	m.Stop(2)
+	m.noError(os.Remove(filepath.Join(m.Dir(5), "groups")))
+	m.awaitOperation(drain, meta.PhaseMove, "recover --lost")
+	onFirstNode := func() (shards []base.GroupID) {
+		for _, s := range m.topology().Shards {
+			if slices.ContainsFunc(s.Replicas, func(r cluster.ReplicaInfo) bool { return r.Node == "n1" }) {
+				shards = append(shards, s.ID)
+			}
+		}
+		return shards
+	}
+	eventually(t, "the other shards have left the node", func() bool { return slices.Equal(onFirstNode(), []base.GroupID{1}) })
+	m.Start(1)
+	m.Start(2)
+	m.awaitOperation(drain, meta.PhaseDone, "")
+	m.awaitReplicas(3)
 	m.wantAll(1)
 }

@@ -163,5 +163,10 @@ func (n *Node) moveFetches(ctx context.Context, v *meta.View, op *meta.Rescale) 
 		}
 		out = append(out, f)
 	}
+	for _, m := range op.Suspended {
+		if m.To != "" {
+			out = append(out, ShardFetch{Group: m.Shard, Due: int64(m.Bytes)})
+		}
+	}
 	return out
 }

@@ -43,6 +43,9 @@ func (n *Node) askAll(v *meta.View, requests []rescale.Request) []rescale.Reply 
 				replies[i].Err = n.changeNode(v, q)
 			default:
 				replies[i] = n.askLeader(v.Shard(q.Group), q)
+				if replies[i].Err != nil && q.Verb == rescale.VerbMembers {
+					replies[i].Facts, _ = n.survey(n.ctx) // without facts the move just waits
+				}
 			}
 		})
 	}

@@ -98,6 +98,8 @@ type RescaleSpec struct {
 	Moving bool   `json:"moving,omitempty"`
 	// Reversed says that the move at Next is being undone.
 	Reversed bool `json:"reversed,omitempty"`
+	// Suspended are moves that had begun when their shards lost the quorum. They need Version4.
+	Suspended []Move `json:"suspended,omitempty"`
 	// Aborted is why the operation is being given up.
 	Aborted string `json:"aborted,omitempty"`
 }
@@ -110,7 +112,8 @@ type Rescale struct {
 
 // Holds reports whether the operation keeps others from changing a shard.
 func (r *Rescale) Holds(shard base.GroupID) bool {
-	return r.Left == shard || r.Right == shard || r.Moving && r.Moves[r.Next].Shard == shard
+	return r.Left == shard || r.Right == shard || r.Moving && r.Moves[r.Next].Shard == shard ||
+		slices.ContainsFunc(r.Suspended, func(m Move) bool { return m.Shard == shard })
 }
 
 func excludesCheckpoints(phase string) bool {

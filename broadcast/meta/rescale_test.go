@@ -37,6 +37,18 @@ func TestGoldenReplicationSpec(t *testing.T) {
 	}
 }
 
+func TestGoldenSuspendedMove(t *testing.T) {
+	want := RescaleSpec{Node: "n4", Suspended: []Move{{Shard: 1, From: "n4", To: "n2", Bytes: 5}}}
+	raw, err := json.Marshal(want)
+	if err != nil {
+		t.Fatal(err)
+	}
+	stored := readGolden(t, "testdata/golden/v1/rescale-spec-suspended.json", raw)
+	if got := rescaleOf(&Operation{Kind: OperationDrain, Spec: stored}); got == nil || !reflect.DeepEqual(got.RescaleSpec, want) || !got.Holds(1) {
+		t.Errorf("%s was read as %+v", stored, got)
+	}
+}
+
 func FuzzRescaleSpec(f *testing.F) {
 	_, raw := sampleRescale(f)
 	f.Add(raw)

@@ -113,7 +113,7 @@ func (s *step) finishDrain(replies []Reply) {
 	if !s.succeeded(replies) {
 		return
 	}
-	if moves, _, stuck := newLayout(s.v, replies[0].Facts).evacuate(s.spec.Node, s.spec.Reduce); len(moves) > 0 {
+	if moves, stuck := s.replan(replies[0].Facts); len(moves) > 0 {
 		s.addMoves(moves)
 	} else {
 		s.waiting = strings.Join(append(hints(stuck), busyShards(s.v, s.spec.Node)...), "; ")

@@ -112,7 +112,7 @@ func (k *kit) answer(q Request) Reply {
 		return reply
 	}
 	if q.Node == "" && hasQuorum(rec, reply.Facts) != nil {
-		return Reply{Err: base.ErrNoQuorum}
+		return Reply{Err: base.ErrNoQuorum, Facts: reply.Facts}
 	}
 	reply.From, reply.Record = rec.Replicas[0].Node, rec.Revision
 	switch attempt := q.Spec.Attempt; q.Verb {

@@ -42,10 +42,15 @@ func (s *step) stepMoves(replies []Reply) {
 	switch {
 	case s.spec.Moving:
 		s.continueMove(replies[0])
+	case s.spec.Aborted != "" && len(s.spec.Suspended) > 0:
+		s.resume(0)
+		s.abortMoves()
 	case s.spec.Aborted != "":
 		s.fail(s.spec.Aborted)
 	case s.spec.Next < len(s.spec.Moves):
 		s.beginMove(s.spec.Moves[s.spec.Next], replies)
+	case len(s.spec.Suspended) > 0:
+		s.retrySuspended(replies[0], replies[1:])
 	case drains(s.op.Kind):
 		s.finishDrain(replies)
 	case s.op.Kind == meta.OperationReplication:
@@ -55,6 +60,16 @@ func (s *step) stepMoves(replies []Reply) {
 	default:
 		s.phase = meta.PhaseDone
 	}
+}
+
+// replan returns what is left to do for an operation that replans, and why some of it has to wait.
+func (s *step) replan(facts *Facts) (moves []meta.Move, stuck []error) {
+	l := newLayout(s.v, facts)
+	if !drains(s.op.Kind) {
+		return l.resize(s.spec.Replication, !s.spec.Automatic)
+	}
+	moves, _, stuck = l.evacuate(s.spec.Node, s.spec.Reduce)
+	return moves, stuck
 }
 
 // addMoves continues an operation that has made all its moves. The record forgets those if they are many.
@@ -129,6 +144,7 @@ func (s *step) continueMove(reply Reply) {
 		m.From, m.To = m.To, m.From
 	}
 	if !s.succeeded([]Reply{reply}) {
+		s.suspendWithoutQuorum(reply.Facts)
 		return
 	}
 	rec := *s.v.Shard(m.Shard)
@@ -196,17 +212,24 @@ func (s *step) endMove() {
 // abortMoves reverses the move that has begun, unless its source is being demoted.
 func (s *step) abortMoves() (possible bool) {
 	if !s.spec.Moving || s.spec.Moves[s.spec.Next].LeaderOnly {
-		s.fail(s.spec.Aborted)
+		s.endAbort()
 		return true
 	}
 	m := s.spec.Moves[s.spec.Next]
 	rec := s.v.Shard(m.Shard)
 	if m.To == "" && rec.On(m.From).Role == meta.RoleVoter { // nothing has changed yet
 		s.spec.Moving = false
-		s.fail(s.spec.Aborted)
+		s.endAbort()
 		return true
 	}
 	s.spec.Reversed = m.From == "" || rec.On(m.From).Role == meta.RoleVoter
 	s.also(rec.Unchanged(), nil)
 	return s.spec.Reversed || s.op.Kind != meta.OperationMove
+}
+
+// endAbort ends an aborted operation, unless it has suspended moves to reverse.
+func (s *step) endAbort() {
+	if len(s.spec.Suspended) == 0 {
+		s.fail(s.spec.Aborted)
+	}
 }

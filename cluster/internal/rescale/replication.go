@@ -132,7 +132,7 @@ func (s *step) finishReplication(replies []Reply) {
 	if !s.succeeded(replies) {
 		return
 	}
-	moves, stuck := newLayout(s.v, replies[0].Facts).resize(s.spec.Replication, !s.spec.Automatic)
+	moves, stuck := s.replan(replies[0].Facts)
 	switch waits := append(hints(stuck), busyShards(s.v, "")...); {
 	case len(moves) > 0:
 		s.addMoves(moves)

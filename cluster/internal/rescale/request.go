@@ -81,8 +81,9 @@ type Reply struct {
 	// Silent are the members that did not answer the leader.
 	Silent []base.ReplicaID `json:"silent,omitempty"`
 	// Reached answers VerbReach.
-	Reached bool   `json:"reached,omitempty"`
-	Facts   *Facts `json:"-"`
+	Reached bool `json:"reached,omitempty"`
+	// Facts answers VerbSurvey. It also comes with a failed VerbMembers, if the nodes can be surveyed.
+	Facts *Facts `json:"-"`
 }
 
 // Facts is what the nodes say about themselves. Plans depend on it; safety does not.
@@ -107,7 +108,7 @@ type ShardFacts struct {
 // Requests returns the calls of an operation's present step. They may run in parallel.
 func Requests(v *meta.View, op *meta.Rescale) []Request {
 	spec := op.RescaleSpec
-	spec.Moves = nil
+	spec.Moves, spec.Suspended = nil, nil
 	var out []Request
 	ask := func(verb Verb, group base.GroupID, node base.NodeID) {
 		out = append(out, Request{Verb: verb, Group: group, Node: node, Operation: op.ID, Spec: spec})
@@ -135,6 +136,9 @@ func Requests(v *meta.View, op *meta.Rescale) []Request {
 		case !replans(op.Kind) || op.Aborted != "":
 		case op.Next == len(op.Moves):
 			ask(VerbSurvey, base.SystemGroup, "")
+			for _, m := range op.Suspended {
+				ask(VerbConfirm, m.Shard, "")
+			}
 		case v.Shard(op.Moves[op.Next].Shard) != nil: // a shard without a quorum must not hold up the others
 			ask(VerbConfirm, op.Moves[op.Next].Shard, "")
 		}
