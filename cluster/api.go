@@ -53,8 +53,7 @@ func (n *Node) founded() (*system.System, error) {
 	}
 	s := n.system.Load()
 	if s == nil {
-		return nil, &base.Error{Cause: base.ErrNotFounded, Ordinal: -1, Hint: "if the cluster exists, run keelctl node add or node replace with its other nodes as --endpoints; " +
-			"otherwise found the cluster with: keelctl cluster init --nodes id=raft-address,..."}
+		return nil, &base.Error{Cause: base.ErrNotFounded, Ordinal: -1, Hint: n.caller.adviceForEmptyNode()}
 	}
 	return s, nil
 }

@@ -45,6 +45,16 @@ func (c *lastCaller) recent() (transport.Identity, bool) {
 	return c.peer, !c.at.IsZero() && time.Since(c.at) < callerMemory
 }
 
+// adviceForEmptyNode does not suggest a new cluster while an existing one looks for this node.
+func (c *lastCaller) adviceForEmptyNode() string {
+	if peer, called := c.recent(); called {
+		return fmt.Sprintf("this node has an empty data directory, but node %s of cluster %s is looking for it; "+
+			"run keelctl cluster status with the other nodes as --endpoints, which says whether to run keelctl node replace or to recover the cluster", peer.Node, peer.Cluster)
+	}
+	return "if the cluster exists, run keelctl node add or node replace with its other nodes as --endpoints; " +
+		"otherwise found the cluster with: keelctl cluster init --nodes id=raft-address,..."
+}
+
 // awaitEmptyPeers returns nothing once a majority of the listed nodes, this one included, is
 // known to belong to no cluster. If ctx ends first, the reply says what is missing.
 func (n *Node) awaitEmptyPeers(ctx context.Context, listed map[base.NodeID]string) (*FoundReply, error) {

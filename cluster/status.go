@@ -295,7 +295,9 @@ func nodeProblems(s *ClusterStatus) []string {
 	for _, node := range s.Topology.Nodes {
 		if why, gone := s.Unreachable[node.ID]; gone {
 			text := fmt.Sprintf("node %s cannot be reached: %s", node.ID, why)
-			if s.LostQuorum == "" && !strings.Contains(why, "keelctl") {
+			if s.LostQuorum != "" { // node replace needs a quorum
+				text, _, _ = strings.Cut(text, "; start it")
+			} else if !strings.Contains(why, "keelctl") {
 				text += fmt.Sprintf("; start it, or, if its disk is lost, start it empty and run: keelctl node replace %s", node.ID)
 			}
 			out = append(out, text)

@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster"
 	"github.com/keelstate/keelstate/engine/state"
+	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/console"
 	"github.com/keelstate/keelstate/internal/testcluster"
 	"github.com/keelstate/keelstate/internal/ttl"
@@ -56,6 +58,27 @@ func TestStatusNamesALostMajorityAndNoDeadLeader(t *testing.T) {
 	if nodes[0].DiskSize == 0 || nodes[0].DownMs != 0 || nodes[1].DownMs == 0 || nodes[1].DownMs >= nodes[0].UptimeMs {
 		t.Errorf("%+v", nodes)
 	}
+}
+
+func TestEmptyNodesOfALostMajorityAreAdvisedNeitherInitNorReplace(t *testing.T) {
+	t.Parallel()
+	m := &members{newKit(t, testcluster.Options{}), 0}
+	m.Stop(2)
+	m.emptyDisk(1)
+	m.Eventually("the status advises only the recovery", func() error {
+		st, err := m.Node(0).Status(m.ctx())
+		m.noError(err)
+		if said := strings.Join(st.Problems, "; "); !strings.Contains(said, "belongs to no cluster") || st.LostQuorum == "" || strings.Contains(said, "node replace") {
+			return errors.New(said)
+		}
+		return nil
+	})
+	m.Eventually("the empty node tells clients that the cluster exists", func() error {
+		if _, err := m.Node(1).Topology(m.ctx(), 0); !errors.Is(err, base.ErrNotFounded) || strings.Contains(err.Error(), "cluster init") {
+			return errors.Join(errors.New("it does not"), err)
+		}
+		return nil
+	})
 }
 
 func TestStatusNamesMissingReplicas(t *testing.T) {

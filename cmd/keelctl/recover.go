@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -20,7 +21,13 @@ func (a *app) clusterRecover() *cobra.Command {
 	var f rescaleFlags
 	req := &keelstatepb.RecoverClusterRequest{}
 	c := &cobra.Command{
-		Use: "recover --lost ID,...", Short: "Continue without nodes that are lost for good, even a majority", Args: cobra.NoArgs,
+		Use: "recover --lost ID,...", Short: "Continue without nodes that are lost for good, even a majority",
+		Args: func(_ *cobra.Command, args []string) error {
+			if len(args) > 0 {
+				return fmt.Errorf("give the lost nodes to --lost, separated by commas: --lost %s", strings.Join(slices.Concat(req.Lost, args), ","))
+			}
+			return nil
+		},
 		Long: `recover removes the lost nodes and continues every group from its surviving majority, else
 from its newest surviving replica or checkpoint. It needs no quorum, but every other node must
 run. Acknowledged writes may be lost: --dry-run shows for which key groups. Clients are told by
@@ -56,6 +63,9 @@ func (a *app) recoverCluster(cmd *cobra.Command, req *keelstatepb.RecoverCluster
 	}
 	if err := send(true); err != nil {
 		return err
+	}
+	if len(plan.GetSteps()) > 0 && !slices.ContainsFunc(plan.GetSteps(), func(s *keelstatepb.RecoveryStep) bool { return s.GetSource() != "majority" }) {
+		a.prose("note: every group has a majority; keelctl node replace or node remove then deals with a lost node without a new incarnation, so jobs keep running")
 	}
 	if f.dryRun {
 		return a.printOne("RecoveryPlan", recoveryRecord(plan, &keelstatepb.Operation{Phase: "planned"}))

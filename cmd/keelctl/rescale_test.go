@@ -82,6 +82,7 @@ func rescaleCommands(t *testing.T) map[string]string {
 
 	endpoint = c.Endpoints()[0]
 	expect(exitUsage, "--lost n2,n3", "cluster recover")
+	expect(exitUsage, "--lost n2,n4", "cluster recover --lost n2 n4")
 	expect(exitNotFound, "keelctl node list", "cluster recover --lost n9 --dry-run")
 	expect(exitRefused, "is alive", "cluster recover --lost n2,n4 --yes")
 	c.Stop(1)

@@ -264,7 +264,7 @@ func block(n *yaml.Node) {
 	}
 }
 
-// sheet prints one object: its scalars one a line, then its lists as tables.
+// sheet prints one object: its scalars and phrases one a line, then its lists as tables.
 func (p Printer) sheet(r Record) error {
 	t := newTable()
 	var lists []Field
@@ -273,8 +273,15 @@ func (p Printer) sheet(r Record) error {
 			lists = append(lists, f)
 			continue
 		}
-		if !f.Wide || p.Format == "wide" {
+		if f.Wide && p.Format != "wide" {
+			continue
+		}
+		phrases, _ := f.Value.(Phrases)
+		if len(phrases) == 0 {
 			t.AppendRow(table.Row{strings.ToUpper(f.Name), text(f.Value)})
+		}
+		for _, phrase := range phrases {
+			t.AppendRow(table.Row{strings.ToUpper(f.Name), text(phrase)})
 		}
 	}
 	if t.Length() > 0 {

@@ -38,7 +38,7 @@ func TestOneObject(t *testing.T) {
 	if got, want := printed(t, "yaml", "why", "ID"), "apiVersion: \"keelstate/v1\"\nkind: \"Thing\"\nwhy:\n    - \"a, b\"\n    - \"c\"\nid: 7\n"; got != want {
 		t.Errorf("%s", got)
 	}
-	if got, want := printed(t, "table"), "ID     7\nNAMES  -\nWHY    a, b; c\n"; got != want {
+	if got, want := printed(t, "table"), "ID     7\nNAMES  -\nWHY    a, b\nWHY    c\n"; got != want {
 		t.Errorf("%q", got)
 	}
 	if got := printed(t, "wide"); !strings.Contains(got, "COUNTS  a 1, b 2\n") {
