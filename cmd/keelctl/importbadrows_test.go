@@ -47,6 +47,7 @@ func TestBadRowsKeepTheirMeaning(t *testing.T) {
 	s, bad := newShell(t, 1), filepath.Join(t.TempDir(), "bad.csv")
 	const flags = " k s --kind value --value-type int64 --encoding windows-1252"
 	s.expect("key;value\na;1\nb;1.200\n", "import -"+flags+" --dry-run --bad-rows "+bad, exitFailed, "ambiguous")
+	s.expect("key,value\na,\"x\nb,7\ny\",extra\n", "import -"+flags+" --dry-run --bad-rows "+bad, exitFailed, "a quoted cell ends on line 4")
 	s.expect("key;value\na;1\ncaf\xe9;x\n", "import -"+flags+" --bad-rows "+bad, exitDone, "")
 	rows, err := os.ReadFile(bad)
 	s.check(err)

@@ -78,7 +78,7 @@ func closingQuote(text string) int {
 // continued reads the rest of a row with a line break in a quoted cell. If that gives no
 // valid row, the quote was a stray one and the lines are put back.
 func (r *Reader) continued(first line) (fields []string, source string, _ *LineError) {
-	lines := []line{first}
+	lines, closed := []line{first}, int64(0)
 	for text := []byte(first.text); len(text) < r.lines.size; {
 		l, err := r.lines.next()
 		if err != nil {
@@ -95,8 +95,17 @@ func (r *Reader) continued(first line) (fields []string, source string, _ *LineE
 		if q == quoteOpen && len(fields) < r.width {
 			continue
 		}
-		if q != wellQuoted || len(text) >= r.lines.size || !r.fits(fields) {
+		if q != wellQuoted || len(text) >= r.lines.size {
 			break
+		}
+		if !r.fits(fields) {
+			closed = l.number
+			break
+		}
+		for _, l := range lines[1:] {
+			if bad := r.lines.check(l); bad != nil {
+				return nil, "", bad
+			}
 		}
 		if r.options.Quotes == QuotesDetect && r.couldBeRows(lines) {
 			bad := first.refuse(fmt.Sprintf("the quotation marks on this line and on line %d are ambiguous: "+
@@ -108,7 +117,9 @@ func (r *Reader) continued(first line) (fields []string, source string, _ *LineE
 	}
 	r.lines.putBack(lines[1:]...)
 	bad := first.refuse("a quote opens a cell, and nothing closes it")
-	bad.Quoting = true
+	if bad.Quoting = true; closed != 0 { // skipping only the first line could turn the cell's other lines into rows
+		bad.Source, bad.Reason = "", fmt.Sprintf("a quoted cell ends on line %d, and its row does not have the header's %d fields", closed, r.width)
+	}
 	return nil, "", bad
 }
 
