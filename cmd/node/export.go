@@ -25,6 +25,7 @@ import (
 	"github.com/keelstate/keelstate/engine/mem"
 	"github.com/keelstate/keelstate/engine/rocks"
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/cliout"
 	"github.com/keelstate/keelstate/internal/proclimits"
 )
 
@@ -134,7 +135,7 @@ func (o *exportFlags) run(ctx context.Context, source exportSource, names []stri
 	}
 	defer func() { err = errors.Join(err, r.Close()) }()
 	for _, note := range r.Notes {
-		fmt.Fprintln(stderr, "note:", note)
+		fmt.Fprintln(stderr, "note:", cliout.Escape(note))
 	}
 	ex := &bulk.Exporter{Source: offlineexport.Source(r)}
 	if err := ex.Select(ctx, names[0], names[1]); errors.Is(err, keel.ErrUndeclared) {
@@ -173,7 +174,7 @@ func reportGaps(w io.Writer, r *cluster.OfflineReader) string {
 		if gap.Stale {
 			state = "out of date"
 		}
-		fmt.Fprintf(w, "key groups %s are %s: %s\n", gap.Range, state, gap.Reason)
+		fmt.Fprintf(w, "key groups %s are %s: %s\n", gap.Range, state, cliout.Escape(gap.Reason))
 		ranges = append(ranges, gap.Range.String())
 	}
 	if len(ranges) == 0 {

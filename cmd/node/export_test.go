@@ -27,6 +27,13 @@ func TestExportNamesAMissingRaftLog(t *testing.T) {
 	}
 }
 
+func TestExportErrorsHoldNoControlCharacters(t *testing.T) {
+	code, _, stderr := here(nil, "export", "--from", filepath.Join(t.TempDir(), "\x1b[31m"))
+	if code == 0 || !strings.Contains(stderr, `\x1b[31m`) || strings.Contains(stderr, "\x1b") {
+		t.Errorf("exit %d: %q", code, stderr)
+	}
+}
+
 func TestExportFromABucket(t *testing.T) {
 	server, ctx := s3server.Run(t), testContext(t)
 	t.Setenv("AWS_ACCESS_KEY_ID", s3server.AccessKey)

@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
 
 	"github.com/keelstate/keelstate/cluster"
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/cliout"
 )
 
 // Exit codes (CN4).
@@ -71,7 +73,10 @@ func run(args, environ []string, stdout, stderr io.Writer) int {
 	if err == nil {
 		return 0
 	}
-	fmt.Fprintf(stderr, "keelstate-node: %v\n", err)
+	fmt.Fprint(stderr, "keelstate-node: ")
+	for line := range strings.SplitSeq(err.Error(), "\n") { // it may hold names from a backup
+		fmt.Fprintln(stderr, cliout.Escape(strings.ReplaceAll(line, "\t", "  ")))
+	}
 	var usage usageError
 	if errors.As(err, &usage) {
 		fmt.Fprintln(stderr, "run with --help for usage")
