@@ -38,6 +38,7 @@ spec:
             - sh
             - -ec
             - |
+              case $KUBERNETES_SERVICE_HOST in *:*) KUBERNETES_SERVICE_HOST="[$KUBERNETES_SERVICE_HOST]" ;; esac
               machine=$(curl -fsS --max-time 30 --noproxy '*' --cacert /etc/keelstate/api/ca.crt -H "Authorization: Bearer $(cat /etc/keelstate/api/token)" \
                 "https://$KUBERNETES_SERVICE_HOST:$KUBERNETES_SERVICE_PORT/api/v1/nodes/$MACHINE?pretty=true")
               zone=$(printf '%s\n' "$machine" | grep -m1 -F "\"$LABEL\": \"" | cut -d'"' -f4)
