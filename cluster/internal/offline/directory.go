@@ -96,7 +96,7 @@ func OpenDirectories(ctx context.Context, dirs []Directory, convert Convert, o O
 		}
 		nodes = append(nodes, n)
 	}
-	v := slices.MaxFunc(nodes, func(a, b *node) int { return a.newest.compare(b.newest) }).view
+	v := slices.MaxFunc(nodes, func(a, b *node) int { return cmp.Or(cmp.Compare(a.recovered(), b.recovered()), a.newest.compare(b.newest)) }).view
 	if err := readable(v); err != nil {
 		return nil, err
 	}
@@ -117,6 +117,15 @@ func OpenDirectories(ctx context.Context, dirs []Directory, convert Convert, o O
 		return nil, err
 	}
 	return r, r.readNonKeyed(nonkeyed.Sections(v))
+}
+
+// recovered is the incarnation of the newest recovery that the node knows. It counts before
+// Raft terms, because the nodes that a recovery has banned may have held elections since.
+func (n *node) recovered() base.Incarnation {
+	if c := n.view.Cluster(); c != nil {
+		return c.Recovery.Incarnation
+	}
+	return 0
 }
 
 // isDamage tells a fault of one replica's files from one of this run, such as a full disk.

@@ -263,6 +263,32 @@ func TestKillThenExportTakesTheNewestDirectory(t *testing.T) {
 }
 
 // One file of each kind is damaged in turn. The export is then right, or it fails.
+// The banned nodes have a majority of their own, and reach higher Raft terms than the survivor.
+func TestKillThenExportPrefersTheRecoveredSide(t *testing.T) {
+	t.Parallel()
+	o := operator{newNodes(t, "mem"), current}
+	o.found(1)
+	o.addRows(10)
+	o.kill(0)
+	o.endpoints = o.endpoints[1:]
+	for i := range 4 {
+		o.kill(1)
+		o.kill(2)
+		o.start(1)
+		o.start(2)
+		o.addRows(20 + i)
+	}
+	o.kill(1)
+	o.kill(2)
+	o.start(0)
+	o.endpoints = []string{o.n[0].GRPC}
+	o.do("cluster recover --lost n2,n3 --yes")
+	o.addRows(11)
+	want := o.do("export rows")
+	o.kill(0)
+	o.exports(map[string]string{o.n[1].Dir + " --from " + o.n[0].Dir + " rows": want})
+}
+
 func TestCompatExportOfADamagedSourceIsRightOrFails(t *testing.T) {
 	eachFixture(t, func(t *testing.T, b compat.Baseline, engine string) {
 		o, f := unpackFixture(t, b, engine)
