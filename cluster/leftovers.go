@@ -60,7 +60,7 @@ func (n *Node) stopLeftover(id base.GroupID) error {
 // removeLeftover stops a shard's replica and deletes its log and files, unless a recovery
 // may still need them.
 func (n *Node) removeLeftover(v *meta.View, id base.GroupID) error {
-	if err := n.stopLeftover(id); err != nil || v.RunningRecovery() != nil {
+	if err := n.stopLeftover(id); err != nil || v.RunningRecovery() != nil || n.recovery.MayNeedFiles(n.ctx) {
 		return err
 	}
 	if st, known := n.log.Group(id).State(); known && !st.Tombstoned {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster"
@@ -404,4 +405,46 @@ func TestSurvivorThatMissedACheckpointIsRefused(t *testing.T) {
 	m.Stop(2)
 	m.Start(0)
 	m.refusesRecovery(m.lose(1, 2), "cluster init --restore")
+}
+
+// The only copy is on a survivor that missed its move. That one restarts, which ends its
+// hold, and then learns of the move before it learns of the recovery.
+func TestRestartedSurvivorKeepsASourceThatHadMovedAway(t *testing.T) {
+	t.Parallel()
+	m := &members{newKit(t, testcluster.Options{Nodes: 5}), 0}
+	m.putAll(1)
+	m.awaitStatus("")
+	m.awaitReplicated()
+	var holders, free []int
+	for _, i := range m.Running() {
+		if len(m.groupsOn(i)) > 1 {
+			holders = append(holders, i)
+		} else {
+			free = append(free, i)
+		}
+	}
+	source, target, coordinator := holders[0], free[0], free[1]
+	m.Stop(source)
+	m.via = coordinator
+	m.reshape(cluster.RescaleRequest{Kind: meta.OperationMove, Shard: 1, From: testcluster.ID(source), Node: testcluster.ID(target)})
+	req := m.lose(holders[1], holders[2], target)
+	m.noError(m.Node(coordinator).CompactSystem())
+	m.Start(source)
+	m.Node(source).MuteGroup(base.SystemGroup)
+	plan := m.requestRecovery(req)
+	m.wantSources(plan, "replica! replica!")
+
+	m.Stop(source)
+	from, to := string(testcluster.ID(coordinator)), string(testcluster.ID(source))
+	m.Net.SetDelay(from, to, 100*time.Millisecond, 0) // between the snapshot and the entries after it
+	m.Start(source)
+	m.Eventually("the source learns of the recovery", func() error {
+		if top, err := m.Node(source).Topology(m.ctx(), 0); err != nil || top.Incarnation != plan.Incarnation {
+			return errors.Join(errors.New("not yet"), err)
+		}
+		return nil
+	})
+	m.Net.SetDelay(from, to, 0, 0)
+	m.awaitPhase(plan.Operation, meta.PhaseDone, "")
+	m.wantAll(1)
 }

@@ -194,6 +194,20 @@ func (m *Manager) Holds(v *meta.View) bool {
 	return m.mu.hold.Incarnation > v.Cluster().Incarnation
 }
 
+// MayNeedFiles reports whether a recovery may build from a replica that has left the node
+// (RC5). Only the current metadata can rule that out: a node that has restarted has lost its
+// hold, and may learn of an old move or merge before it learns of the recovery.
+func (m *Manager) MayNeedFiles(ctx context.Context) bool {
+	s, err := m.host.System()
+	if err != nil || s.LeaderNode() == "" {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, reachTimeout)
+	defer cancel()
+	v, err := s.Sync(ctx)
+	return err != nil || v.RunningRecovery() != nil || m.Holds(v)
+}
+
 // expireHold ends a hold whose time is over. The groups that a recovery replaces have been
 // stopped long before.
 func (m *Manager) expireHold() {
