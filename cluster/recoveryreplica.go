@@ -12,6 +12,7 @@ import (
 	"github.com/keelstate/keelstate/cluster/internal/backup"
 	"github.com/keelstate/keelstate/cluster/internal/handover"
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/failpoint"
 	"github.com/keelstate/keelstate/raftfsm"
 )
 
@@ -24,7 +25,9 @@ func (r *replica) renew(v *meta.View) error {
 	if r.machine.Header().Incarnation >= recovery.Incarnation || v.Shard(r.ID) == nil {
 		return nil
 	}
+	failpoint.Hit("cluster.recover.before-renew")
 	_, err := r.Command(r.Ctx, raftfsm.AppendRenew(nil, raftfsm.Renew{Incarnation: recovery.Incarnation, Epoch: recovery.Epoch, Revision: v.Revision()}))
+	failpoint.Hit("cluster.recover.renewed")
 	return err
 }
 
@@ -122,5 +125,6 @@ func (r *replica) applyWholeLog() error {
 	if err := r.machine.Err(); err != nil {
 		return err
 	}
+	failpoint.Hit("cluster.recover.log-applied")
 	return r.Flush()
 }

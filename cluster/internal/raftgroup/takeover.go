@@ -7,6 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/failpoint"
 )
 
 // Entries yields the entries after one index and through another, as far as the log has not
@@ -57,6 +58,7 @@ func (g *Group) TakeOver(end Position, term uint64, commands [][]byte, learners 
 	if !resp.Success {
 		return fmt.Errorf("taking over %s: raft refused the entries: %w", g.ID, base.ErrNotReady)
 	}
+	failpoint.Hit("cluster.recover.appended")
 	g.startElection()
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
 	"github.com/keelstate/keelstate/cluster/internal/system"
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/failpoint"
 	"github.com/keelstate/keelstate/snapshot"
 )
 
@@ -151,9 +152,11 @@ func (a *attempt) run(ctx context.Context) (*Plan, error) {
 	nodes := survivorsIn(a.view, a.Lost)
 	err = a.holdAll(ctx, nodes, hold{Incarnation: a.view.Cluster().Incarnation + 1, Muted: d.replaced})
 	if err == nil {
+		failpoint.Hit("cluster.recover.held")
 		d, err = a.commit(ctx, d.replaced)
 	}
 	if err == nil {
+		failpoint.Hit("cluster.recover.committed")
 		a.opts.Logger.Warn("recovering the cluster", "lost", a.Lost, "operation", d.Operation, "incarnation", uint64(d.Incarnation))
 		return &d.Plan, nil
 	}

@@ -47,9 +47,11 @@ func TestCrashAtEveryFailpoint(t *testing.T) {
 			points = append(points, p.Name)
 		}
 	}
-	for name := range ways {
-		if !slices.Contains(points, name) {
-			t.Errorf("there is a way to %s, which is no failpoint", name)
+	for _, name := range slices.Sorted(maps.Keys(ways)) {
+		if point := pointOf(name); !slices.Contains(points, point) {
+			t.Errorf("there is a way to %s, which is no failpoint", point)
+		} else if point != name {
+			points = append(points, name)
 		}
 	}
 	if !*long {
@@ -72,12 +74,18 @@ func TestCrashAtEveryFailpoint(t *testing.T) {
 	}
 }
 
+// pointOf is the point of a way. A second way to a point is named POINT@WHERE.
+func pointOf(way string) string {
+	point, _, _ := strings.Cut(way, "@")
+	return point
+}
+
 func crashAt(t *testing.T, name string, r *rand.Rand) {
 	way := ways[name]
 	if way == nil {
 		way = underLoad
 	}
-	c := &run{nodes: placeNodes(t, "node-failpoints", "rocks"), r: r, point: name}
+	c := &run{nodes: placeNodes(t, "node-failpoints", "rocks"), r: r, point: pointOf(name)}
 	c.args = []string{"--fault-injection", "--object-store", "file://" + filepath.Join(t.TempDir(), "objects"), "--checkpoint-retain", "1"}
 	if strings.HasPrefix(name, "cluster.links.") {
 		c.args = append(c.args, "--checkpoint-local-links")
