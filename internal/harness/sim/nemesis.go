@@ -79,6 +79,9 @@ func (n *nemesis) step() {
 	if n.cfg.Rollbacks {
 		faults = append(faults, fault{"checkpoint", 25, (*nemesis).checkpoint}, fault{"object-store", 8, (*nemesis).objectStore})
 	}
+	if n.cfg.Rescales {
+		faults = append(faults, fault{"disk-replaced", 8, (*nemesis).diskReplaced})
+	}
 	total := 0
 	for k, f := range faults {
 		if slices.Contains(schemes, f.kind) {

@@ -112,6 +112,42 @@ func (w *world) startOperation(ctx context.Context, n *cluster.Node, req cluster
 	}
 }
 
+// diskReplaced gives a host an empty disk, and has its node replaced as an operator would.
+// That needs a quorum without the host, so no other fault may be in force. A replica that
+// came back under its old id would have forgotten its term (SM5).
+func (n *nemesis) diskReplaced() (string, func()) {
+	i := n.host()
+	if n.inForce > 0 || !n.mayLose() {
+		return "", nil
+	}
+	n.lost = true
+	n.crash(i)
+	n.hosts[i].disk.lose()
+	n.c.Wipe(i)
+	n.restart(i)
+	req := cluster.RescaleRequest{Kind: meta.OperationReplace, Node: nodeID(i), Token: fmt.Sprint(n.rng.Uint64())}
+	for end := time.Now().Add(wholeLimit); ; n.sleep(n.cfg.Look) {
+		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+		plan, err := n.c.Node((i+1)%n.cfg.Nodes).Rescale(ctx, req)
+		cancel()
+		if err == nil {
+			n.watch(i, 2*n.cfg.CheckInterval)
+			return fmt.Sprintf("%s in operation %d", name(i), plan.Operation), nil
+		}
+		if time.Now().After(end) {
+			n.finding("%s cannot be replaced for %v: %v; %s", name(i), wholeLimit, err, n.dump())
+			return name(i), nil
+		}
+	}
+}
+
+// watch looks at a host so often that it sees a new replica before a leader has reached it.
+func (w *world) watch(i int, d time.Duration) {
+	for end := time.Now().Add(d); time.Now().Before(end); w.sleep(10 * time.Millisecond) {
+		w.lookAt(i)
+	}
+}
+
 // rescaled checks SM10 on a healed cluster.
 func (w *world) rescaled(r *Report) bool {
 	if !w.cfg.Rescales {
