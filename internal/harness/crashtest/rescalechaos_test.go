@@ -22,7 +22,8 @@ import (
 
 var (
 	chaosTime  = flag.Duration("rescale.time", 12*time.Minute, "how long TestRescaleChaos starts operations")
-	chaosCycle = flag.String("rescale.cycle", "node-add rebalance split move merge node-drain split move merge node-replace node-remove",
+	chaosCycle = flag.String("rescale.cycle",
+		"node-add rebalance split move merge set-replication node-drain split move merge node-replace node-remove",
 		"the operations that it repeats")
 )
 
@@ -54,7 +55,10 @@ func TestRescaleChaos(t *testing.T) {
 			cycle := strings.Fields(*chaosCycle)
 			c.underWorkloads(workload.Config{Rate: 5, Keys: 8, Timeout: 5 * time.Second}, func() {
 				for n, begin := 0, time.Now(); time.Since(begin) < *chaosTime && !t.Failed(); n++ {
-					c.disturbed(cycle[n%len(cycle)])
+					kind := cycle[n%len(cycle)]
+					if c.disturbed(kind); kind == "set-replication" { // and back
+						c.disturbed(kind)
+					}
 					for len(c.topology().Shards) > 3 {
 						c.disturbed("merge")
 					}

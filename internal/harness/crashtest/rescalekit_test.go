@@ -99,6 +99,10 @@ func (c *rescaler) request(kind string) *pb.RescaleRequest {
 		c.kill(i)
 		noError(c.t, c.n[i].Wipe())
 		c.startListening(i)
+	case "set-replication":
+		if q.Replication = replication; len(s.Replicas) == replication {
+			q.Replication++
+		}
 	case "node-drain", "node-remove":
 		q.Node = s.Replicas[0].Node
 	}
