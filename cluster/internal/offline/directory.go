@@ -96,7 +96,9 @@ func OpenDirectories(ctx context.Context, dirs []Directory, convert Convert, o O
 		}
 		nodes = append(nodes, n)
 	}
-	v := slices.MaxFunc(nodes, func(a, b *node) int { return cmp.Or(cmp.Compare(a.recovered(), b.recovered()), a.newest.compare(b.newest)) }).view
+	v := slices.MaxFunc(nodes, func(a, b *node) int {
+		return cmp.Or(cmp.Compare(a.recovered(), b.recovered()), a.newest.compare(b.newest))
+	}).view
 	if err := readable(v); err != nil {
 		return nil, err
 	}
