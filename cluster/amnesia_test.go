@@ -231,63 +231,65 @@ func TestAmnesiacDoesNotElectALeaderWithoutAnAcknowledgedWrite(t *testing.T) {
 // R3: when two of three lose their logs, the write may be on the third only.
 // Nothing is served and nothing founded anew; the nodes say why.
 func TestMajorityWithoutLogsStaysUnavailable(t *testing.T) {
-	t.Parallel()
-	k := newKit(t, testcluster.Options{})
-	k.mustWrite(k.put("k", "acknowledged"))
-	for i := range 3 {
-		k.Stop(i)
-	}
-	remove(t, filepath.Join(k.Dir(0), "raftlog"))
-	remove(t, filepath.Join(k.Dir(1), "raftlog"))
-	for i := range 3 {
-		k.Start(i)
-	}
-	for _, g := range []base.GroupID{base.SystemGroup, 1} {
-		k.nobodyLeads(time.Second, g, 0, 1, 2)
-	}
-	for i := range 3 {
-		ok, why := k.Node(i).Ready()
-		// The third knows its shard and cannot know what was committed in it.
-		want := []string{"log was lost", "no leader of the system group"}
-		if i == 2 {
-			want = []string{"leader"}
+	simulated(t, func(t *testing.T) {
+		k := newKit(t, testcluster.Options{})
+		k.mustWrite(k.put("k", "acknowledged"))
+		for i := range 3 {
+			k.Stop(i)
 		}
-		if ok || slices.ContainsFunc(want, func(s string) bool { return !strings.Contains(why, s) }) {
-			t.Errorf("node %d says ready %v, %q", i, ok, why)
+		remove(t, filepath.Join(k.Dir(0), "raftlog"))
+		remove(t, filepath.Join(k.Dir(1), "raftlog"))
+		for i := range 3 {
+			k.Start(i)
 		}
-		if err := k.Node(i).Live(); err != nil {
-			t.Errorf("node %d waits for its peers and says it is not alive: %v", i, err)
+		for _, g := range []base.GroupID{base.SystemGroup, 1} {
+			k.nobodyLeads(time.Second, g, 0, 1, 2)
 		}
-		if _, err := k.readAt(i, 200*time.Millisecond, state.Query{State: k.values, Kind: state.QueryGet, Key: []byte("k")}); err == nil {
-			t.Errorf("node %d served a read", i)
+		for i := range 3 {
+			ok, why := k.Node(i).Ready()
+			// The third knows its shard and cannot know what was committed in it.
+			want := []string{"log was lost", "no leader of the system group"}
+			if i == 2 {
+				want = []string{"leader"}
+			}
+			if ok || slices.ContainsFunc(want, func(s string) bool { return !strings.Contains(why, s) }) {
+				t.Errorf("node %d says ready %v, %q", i, ok, why)
+			}
+			if err := k.Node(i).Live(); err != nil {
+				t.Errorf("node %d waits for its peers and says it is not alive: %v", i, err)
+			}
+			if _, err := k.readAt(i, 200*time.Millisecond, state.Query{State: k.values, Kind: state.QueryGet, Key: []byte("k")}); err == nil {
+				t.Errorf("node %d served a read", i)
+			}
+			if res := k.submit(i, k.request(k.seq+1, k.put("k", "lost"))); res.Err == nil || base.OutcomeOf(res.Err) != base.OutcomeNotApplied {
+				t.Errorf("node %d answered a write with %v", i, res.Err)
+			}
 		}
-		if res := k.submit(i, k.request(k.seq+1, k.put("k", "lost"))); res.Err == nil || base.OutcomeOf(res.Err) != base.OutcomeNotApplied {
-			t.Errorf("node %d answered a write with %v", i, res.Err)
-		}
-	}
+	})
 }
 
 // R3, B24: a founder that loses its log before the founding has ended does not
 // found the system group a second time under the same cluster id.
 func TestFounderWithoutItsLogDoesNotFoundAgain(t *testing.T) {
-	t.Parallel()
-	k := newKit(t, testcluster.Options{Unfounded: true})
-	k.Stop(2)
-	reply, err := k.Node(0).Init(initCtx(t, 2*time.Second), k.Spec())
-	if err != nil || reply.Phase != "admit" {
-		t.Fatalf("init with a missing node: %+v, %v", reply, err)
-	}
-	k.Eventually("the second node has the founding", func() error {
-		_, err := k.Node(1).Topology(k.ctx(), 1)
-		return err
+	simulated(t, func(t *testing.T) {
+		k := newKit(t, testcluster.Options{Unfounded: true})
+		k.Stop(2)
+		reply, err := k.Node(0).Init(initCtx(t, 2*time.Second), k.Spec())
+		if err != nil || reply.Phase != "admit" {
+			t.Fatalf("init with a missing node: %+v, %v", reply, err)
+		}
+		k.Eventually("the second node has the founding", func() error {
+			_, err := k.Node(1).Topology(k.ctx(), 1)
+			return err
+		})
+		k.Stop(0)
+		remove(t, filepath.Join(k.Dir(0), "raftlog"))
+		k.Start(0)
+		k.nobodyLeads(time.Second, base.SystemGroup, 0)
+		if reply, err := k.Node(0).Init(initCtx(t, time.Second), k.Spec()); err == nil && reply.Phase == "done" {
+			t.Fatalf("founded again: %+v", reply)
+		}
 	})
-	k.Stop(0)
-	remove(t, filepath.Join(k.Dir(0), "raftlog"))
-	k.Start(0)
-	k.nobodyLeads(time.Second, base.SystemGroup, 0)
-	if reply, err := k.Node(0).Init(initCtx(t, time.Second), k.Spec()); err == nil && reply.Phase == "done" {
-		t.Fatalf("founded again: %+v", reply)
-	}
 }
 
 // R3, B08: an older copy of the log is put back at one of the two replicas that
@@ -295,64 +297,65 @@ func TestFounderWithoutItsLogDoesNotFoundAgain(t *testing.T) {
 // follow the copy afterwards, so the third replica is not elected without the
 // write.
 func TestOlderLogAfterACrashElectsNobodyWithoutAnAcknowledgedWrite(t *testing.T) {
-	t.Parallel()
-	k := newKit(t, testcluster.Options{Nodes: 5, Replication: 3})
-	k.mustWrite(k.put("k", "first"))
-	a := k.Leader(1)
-	var shard, rest []int
-	for i := range 5 {
-		switch {
-		case i == a:
-		case k.generation(i) > 0:
-			shard = append(shard, i)
-		default:
-			rest = append(rest, i)
+	simulated(t, func(t *testing.T) {
+		k := newKit(t, testcluster.Options{Nodes: 5, Replication: 3})
+		k.mustWrite(k.put("k", "first"))
+		a := k.Leader(1)
+		var shard, rest []int
+		for i := range 5 {
+			switch {
+			case i == a:
+			case k.generation(i) > 0:
+				shard = append(shard, i)
+			default:
+				rest = append(rest, i)
+			}
 		}
-	}
-	b, c := shard[0], shard[1]
-	id := func(i int) string { return string(testcluster.ID(i)) }
-	for _, i := range shard {
-		k.Eventually("the follower has the first write", func() error { return k.level(i) })
-	}
-	k.Stop(b)
-	saved := t.TempDir()
-	copyDir(t, k.Dir(b), saved)
-	k.Start(b)
-	k.WaitReady()
-	if now := k.Leader(1); now != a {
-		if _, err := k.Node(now).TransferLeader(k.ctx(), 1, testcluster.ID(a)); err != nil {
+		b, c := shard[0], shard[1]
+		id := func(i int) string { return string(testcluster.ID(i)) }
+		for _, i := range shard {
+			k.Eventually("the follower has the first write", func() error { return k.level(i) })
+		}
+		k.Stop(b)
+		saved := t.TempDir()
+		copyDir(t, k.Dir(b), saved)
+		k.Start(b)
+		k.WaitReady()
+		if now := k.Leader(1); now != a {
+			if _, err := k.Node(now).TransferLeader(k.ctx(), 1, testcluster.ID(a)); err != nil {
+				t.Fatal(err)
+			}
+			k.Eventually("the first leader leads again", func() error {
+				if !k.Node(a).Leads(1) {
+					return errors.New("not yet")
+				}
+				return nil
+			})
+		}
+		k.Net.Isolate(id(c), id(a), id(b))
+		k.seq++
+		if res := k.submit(a, k.request(k.seq, k.put("k", "acknowledged"))); res.Err != nil {
+			t.Fatalf("the write of {a, b}: %v", res.Err)
+		}
+		k.Stop(b)
+		replace(t, filepath.Join(k.Dir(b), "raftlog"), filepath.Join(saved, "raftlog"))
+		if err := cluster.ForgetRaftLog(k.Dir(b), testcluster.ID(b), "mem"); err != nil {
 			t.Fatal(err)
 		}
-		k.Eventually("the first leader leads again", func() error {
-			if !k.Node(a).Leads(1) {
-				return errors.New("not yet")
-			}
-			return nil
-		})
-	}
-	k.Net.Isolate(id(c), id(a), id(b))
-	k.seq++
-	if res := k.submit(a, k.request(k.seq, k.put("k", "acknowledged"))); res.Err != nil {
-		t.Fatalf("the write of {a, b}: %v", res.Err)
-	}
-	k.Stop(b)
-	replace(t, filepath.Join(k.Dir(b), "raftlog"), filepath.Join(saved, "raftlog"))
-	if err := cluster.ForgetRaftLog(k.Dir(b), testcluster.ID(b), "mem"); err != nil {
-		t.Fatal(err)
-	}
-	k.Net.Isolate(id(a), id(b), id(c), id(rest[0]), id(rest[1]))
-	k.Net.Heal(id(b), id(c))
-	k.Start(b)
-	k.nobodyLeads(1500*time.Millisecond, 1, b, c)
-	k.Net.HealAll()
-	k.WaitReady()
-	if got := k.value("k"); got != "acknowledged" {
-		t.Fatalf("the value is %q", got)
-	}
-	k.Eventually("the node with the old log is a voter under a new id", func() error {
-		if gen := k.generation(b); gen < 2 {
-			return fmt.Errorf("generation %d", gen)
+		k.Net.Isolate(id(a), id(b), id(c), id(rest[0]), id(rest[1]))
+		k.Net.Heal(id(b), id(c))
+		k.Start(b)
+		k.nobodyLeads(1500*time.Millisecond, 1, b, c)
+		k.Net.HealAll()
+		k.WaitReady()
+		if got := k.value("k"); got != "acknowledged" {
+			t.Fatalf("the value is %q", got)
 		}
-		return k.votes(b)
+		k.Eventually("the node with the old log is a voter under a new id", func() error {
+			if gen := k.generation(b); gen < 2 {
+				return fmt.Errorf("generation %d", gen)
+			}
+			return k.votes(b)
+		})
 	})
 }

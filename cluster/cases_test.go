@@ -205,38 +205,39 @@ func TestB06RestoredClusterAppliesEveryCommandOnce(t *testing.T) {
 // B54: with far more objects than fit on a page of a list, the newest checkpoint is
 // found and restored; when the others are deleted, exactly its objects are left.
 func TestB54NewestOfAThousandObjectsIsRestored(t *testing.T) {
-	t.Parallel()
-	const shards = 16
-	k := newCheckpointKit(t, testcluster.Options{Nodes: 1, Shards: shards, Configure: func(_ int, o *cluster.Options) {
-		o.CheckpointRetain, o.CheckInterval = 1000, 10*time.Millisecond
-	}})
-	r := newRouter(k)
-	keys := restoreKeys(2 * shards)
-	var last *cluster.CheckpointInfo
-	for round := 0; len(k.stored()) <= 1000; round++ {
-		for i, key := range keys {
-			r.update(r.put(key, fmt.Sprint(round, " ", i)))
+	simulated(t, func(t *testing.T) {
+		const shards = 16
+		k := newCheckpointKit(t, testcluster.Options{Nodes: 1, Shards: shards, Configure: func(_ int, o *cluster.Options) {
+			o.CheckpointRetain, o.CheckInterval = 1000, 10*time.Millisecond
+		}})
+		r := newRouter(k)
+		keys := restoreKeys(2 * shards)
+		var last *cluster.CheckpointInfo
+		for round := 0; len(k.stored()) <= 1000; round++ {
+			for i, key := range keys {
+				r.update(r.put(key, fmt.Sprint(round, " ", i)))
+			}
+			last = k.mustCreate()
 		}
-		last = k.mustCreate()
-	}
-	want := r.contents(keys)
-	r.update(r.put(keys[0], "later"))
-	next := k.sharing(testcluster.Options{Nodes: 1, Shards: 2}).restored(string(r.top.Cluster) + "/latest")
-	if got := next.contents(keys); !slices.Equal(got, want) {
-		t.Errorf("restored\n%q\nwant\n%q", got, want)
-	}
-	for number := uint64(1); number < last.Number; number++ {
-		k.Eventually("a checkpoint is deleted", func() error { return k.Node(0).DeleteCheckpoint(k.ctx(), number) })
-	}
-	v, err := k.Node(0).VerifyCheckpoint(k.ctx(), last.Number, false, nil)
-	if err != nil || len(v.Bad) > 0 {
-		t.Fatalf("the newest checkpoint: %v, %+v", err, v)
-	}
-	k.Eventually("the objects of the others are gone", func() error {
-		if left := len(k.stored()); int64(left) != int64(v.Objects) {
-			return fmt.Errorf("%d objects are left, the newest checkpoint has %d", left, v.Objects)
+		want := r.contents(keys)
+		r.update(r.put(keys[0], "later"))
+		next := k.sharing(testcluster.Options{Nodes: 1, Shards: 2}).restored(string(r.top.Cluster) + "/latest")
+		if got := next.contents(keys); !slices.Equal(got, want) {
+			t.Errorf("restored\n%q\nwant\n%q", got, want)
 		}
-		return nil
+		for number := uint64(1); number < last.Number; number++ {
+			k.Eventually("a checkpoint is deleted", func() error { return k.Node(0).DeleteCheckpoint(k.ctx(), number) })
+		}
+		v, err := k.Node(0).VerifyCheckpoint(k.ctx(), last.Number, false, nil)
+		if err != nil || len(v.Bad) > 0 {
+			t.Fatalf("the newest checkpoint: %v, %+v", err, v)
+		}
+		k.Eventually("the objects of the others are gone", func() error {
+			if left := len(k.stored()); int64(left) != int64(v.Objects) {
+				return fmt.Errorf("%d objects are left, the newest checkpoint has %d", left, v.Objects)
+			}
+			return nil
+		})
 	})
 }
 

@@ -73,53 +73,54 @@ func TestChangelogCheckpointsAreRolledBackTo(t *testing.T) {
 // A log that was cut, a state that was dropped, a log that has grown, an uploader
 // that has restarted, a savepoint: files are stored again.
 func TestChangelogCheckpointsStoreFilesWhereTheLogDoesNotLead(t *testing.T) {
-	t.Parallel()
-	k := newRollingKit(t, testcluster.Options{Nodes: 1, Engine: "mem", Configure: func(i int, o *cluster.Options) {
-		inChangelogMode(i, o)
-		o.ChangelogMaterializeBytes = 64 << 10
-	}})
-	k.more()
-	k.mustLog(0)
-	k.more()
-	k.mustLog(2)
-	saved := k.save()
-	if saved.Changelog || logged(saved) != 0 {
-		t.Errorf("a savepoint: %+v", saved)
-	}
-	k.more()
-	k.mustLog(2)
-
-	var groups []base.GroupID
-	for _, s := range k.top.Shards {
-		groups = append(groups, s.ID)
-	}
-	k.more()
-	for _, g := range groups {
-		if err := k.Node(0).CutShardLog(k.ctx(), g); err != nil {
-			t.Fatal(err)
-		}
-	}
-	k.mustLog(0)
-	k.more()
-	k.mustLog(2)
-
-	k.Restart(0)
-	k.WaitReady()
-	k.mustLog(0)
-
-	for range 40 {
+	simulated(t, func(t *testing.T) {
+		k := newRollingKit(t, testcluster.Options{Nodes: 1, Engine: "mem", Configure: func(i int, o *cluster.Options) {
+			inChangelogMode(i, o)
+			o.ChangelogMaterializeBytes = 64 << 10
+		}})
 		k.more()
-	}
-	big := make([]byte, 8<<10)
-	for i := range 20 {
-		k.update(k.put(k.keys[i%len(k.keys)], string(big)))
-	}
-	k.Eventually("the log has grown", func() error {
-		c := k.mustCreate()
-		if n := logged(c); n == 2 {
-			return fmt.Errorf("%d shards have a log", n)
+		k.mustLog(0)
+		k.more()
+		k.mustLog(2)
+		saved := k.save()
+		if saved.Changelog || logged(saved) != 0 {
+			t.Errorf("a savepoint: %+v", saved)
 		}
-		return nil
+		k.more()
+		k.mustLog(2)
+
+		var groups []base.GroupID
+		for _, s := range k.top.Shards {
+			groups = append(groups, s.ID)
+		}
+		k.more()
+		for _, g := range groups {
+			if err := k.Node(0).CutShardLog(k.ctx(), g); err != nil {
+				t.Fatal(err)
+			}
+		}
+		k.mustLog(0)
+		k.more()
+		k.mustLog(2)
+
+		k.Restart(0)
+		k.WaitReady()
+		k.mustLog(0)
+
+		for range 40 {
+			k.more()
+		}
+		big := make([]byte, 8<<10)
+		for i := range 20 {
+			k.update(k.put(k.keys[i%len(k.keys)], string(big)))
+		}
+		k.Eventually("the log has grown", func() error {
+			c := k.mustCreate()
+			if n := logged(c); n == 2 {
+				return fmt.Errorf("%d shards have a log", n)
+			}
+			return nil
+		})
 	})
 }
 

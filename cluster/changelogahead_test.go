@@ -364,48 +364,49 @@ func (g *rumour) Members() (out []cluster.GossipMember) {
 // An uploader that is lost between two checkpoints takes its lineage with it: another
 // one stores files, and goes on from these.
 func TestAnotherUploaderStoresFiles(t *testing.T) {
-	t.Parallel()
-	g := &rumour{nodes: 3}
-	k := newRollingKit(t, testcluster.Options{Shards: 1, Engine: "mem", Configure: func(i int, o *cluster.Options) {
-		storingAhead(i, o)
-		o.CheckpointTimeout, o.Gossip = 5*time.Second, g
-	}})
-	k.more()
-	k.mustLog(0)
-	k.fillAhead()
-	second := k.mustLog(1)
-	k.fillAhead()
-	v, err := k.Node(0).Checkpoint(k.ctx(), second)
-	if err != nil {
-		t.Fatal(err)
-	}
-	old := k.index(v.Shards[0].Uploader)
-	k.Stop(old)
-	dead := testcluster.ID(old)
-	g.dead.Store(&dead)
-	k.fill()
-	var info *cluster.CheckpointInfo
-	k.Eventually("a checkpoint without the uploader completes", func() error {
-		c, err := k.create(k.Running()[0])
+	simulated(t, func(t *testing.T) {
+		g := &rumour{nodes: 3}
+		k := newRollingKit(t, testcluster.Options{Shards: 1, Engine: "mem", Configure: func(i int, o *cluster.Options) {
+			storingAhead(i, o)
+			o.CheckpointTimeout, o.Gossip = 5*time.Second, g
+		}})
+		k.more()
+		k.mustLog(0)
+		k.fillAhead()
+		second := k.mustLog(1)
+		k.fillAhead()
+		v, err := k.Node(0).Checkpoint(k.ctx(), second)
 		if err != nil {
-			return err
+			t.Fatal(err)
 		}
-		if c.Phase != meta.CheckpointCompleted {
-			return fmt.Errorf("it is %s: %s", c.Phase, c.Error)
+		old := k.index(v.Shards[0].Uploader)
+		k.Stop(old)
+		dead := testcluster.ID(old)
+		g.dead.Store(&dead)
+		k.fill()
+		var info *cluster.CheckpointInfo
+		k.Eventually("a checkpoint without the uploader completes", func() error {
+			c, err := k.create(k.Running()[0])
+			if err != nil {
+				return err
+			}
+			if c.Phase != meta.CheckpointCompleted {
+				return fmt.Errorf("it is %s: %s", c.Phase, c.Error)
+			}
+			info = c
+			return nil
+		})
+		k.saved[info.Number] = k.contents(k.keys)
+		if s := info.Shards[0]; logged(info) != 0 || s.Uploader == testcluster.ID(old) || s.Prior != 0 {
+			t.Fatalf("%+v", s)
 		}
-		info = c
-		return nil
+		k.fillAhead()
+		k.Start(old)
+		g.dead.Store(nil)
+		k.WaitReady()
+		number := k.mustLog(1)
+		k.fill()
+		k.mustBack(number)
+		k.mustBack(info.Number)
 	})
-	k.saved[info.Number] = k.contents(k.keys)
-	if s := info.Shards[0]; logged(info) != 0 || s.Uploader == testcluster.ID(old) || s.Prior != 0 {
-		t.Fatalf("%+v", s)
-	}
-	k.fillAhead()
-	k.Start(old)
-	g.dead.Store(nil)
-	k.WaitReady()
-	number := k.mustLog(1)
-	k.fill()
-	k.mustBack(number)
-	k.mustBack(info.Number)
 }

@@ -239,44 +239,45 @@ func TestSecondCheckpointUploadsOnlyWhatIsNew(t *testing.T) {
 
 // What is no longer retained goes from the store, and nothing else.
 func TestRetiredCheckpointsGiveTheirObjectsBack(t *testing.T) {
-	t.Parallel()
-	k := newCheckpointKit(t, testcluster.Options{Engine: "mem", Configure: func(_ int, o *cluster.Options) { o.CheckpointRetain = 2 }})
-	for i := range 5 {
-		k.mustWrite(k.put("a", fmt.Sprint(i)))
-		k.mustCreate()
-	}
-	k.Eventually("the objects of retired checkpoints are deleted", func() error {
-		list, err := k.Node(0).Checkpoints(k.ctx())
-		if err != nil {
-			return err
+	simulated(t, func(t *testing.T) {
+		k := newCheckpointKit(t, testcluster.Options{Engine: "mem", Configure: func(_ int, o *cluster.Options) { o.CheckpointRetain = 2 }})
+		for i := range 5 {
+			k.mustWrite(k.put("a", fmt.Sprint(i)))
+			k.mustCreate()
 		}
-		stored := 0
-		for _, err := range k.objects.List(k.ctx(), "", "") {
+		k.Eventually("the objects of retired checkpoints are deleted", func() error {
+			list, err := k.Node(0).Checkpoints(k.ctx())
 			if err != nil {
 				return err
 			}
-			stored++
+			stored := 0
+			for _, err := range k.objects.List(k.ctx(), "", "") {
+				if err != nil {
+					return err
+				}
+				stored++
+			}
+			// Each kept one has its `_metadata` as well.
+			if len(list.Checkpoints) != 2 || list.PendingDeletions != 0 || stored != list.Objects+2 {
+				return fmt.Errorf("%d checkpoints, %d objects registered, %d stored, %d deletions pending", len(list.Checkpoints), list.Objects, stored, list.PendingDeletions)
+			}
+			return nil
+		})
+		for _, n := range []uint64{4, 5} {
+			if got := string(k.cutValue(k.cut(n, 1), k.values, "a")); got != fmt.Sprint(n-1) {
+				t.Errorf("checkpoint %d holds %q", n, got)
+			}
 		}
-		// Each kept one has its `_metadata` as well.
-		if len(list.Checkpoints) != 2 || list.PendingDeletions != 0 || stored != list.Objects+2 {
-			return fmt.Errorf("%d checkpoints, %d objects registered, %d stored, %d deletions pending", len(list.Checkpoints), list.Objects, stored, list.PendingDeletions)
+		if err := k.Node(1).DeleteCheckpoint(k.ctx(), 5); err != nil {
+			t.Fatal(err)
 		}
-		return nil
+		if err := k.Node(1).DeleteCheckpoint(k.ctx(), 77); !errors.Is(err, base.ErrNotFound) {
+			t.Errorf("deleting what never was: %v", err)
+		}
+		if found, err := k.Node(0).VerifyCheckpoint(k.ctx(), 4, false, nil); err != nil || len(found.Bad) > 0 {
+			t.Errorf("%v %+v", err, found)
+		}
 	})
-	for _, n := range []uint64{4, 5} {
-		if got := string(k.cutValue(k.cut(n, 1), k.values, "a")); got != fmt.Sprint(n-1) {
-			t.Errorf("checkpoint %d holds %q", n, got)
-		}
-	}
-	if err := k.Node(1).DeleteCheckpoint(k.ctx(), 5); err != nil {
-		t.Fatal(err)
-	}
-	if err := k.Node(1).DeleteCheckpoint(k.ctx(), 77); !errors.Is(err, base.ErrNotFound) {
-		t.Errorf("deleting what never was: %v", err)
-	}
-	if found, err := k.Node(0).VerifyCheckpoint(k.ctx(), 4, false, nil); err != nil || len(found.Bad) > 0 {
-		t.Errorf("%v %+v", err, found)
-	}
 }
 
 // A write whose client has seen the barrier of a checkpoint is not in it,
@@ -347,104 +348,108 @@ func TestWritesBehindASeenBarrierAreNotInTheCheckpoint(t *testing.T) {
 // A barrier that no checkpoint has is not believed, near or far: no client can fail
 // a checkpoint.
 func TestBarriersThatNeverWere(t *testing.T) {
-	t.Parallel()
-	k := newCheckpointKit(t, testcluster.Options{})
-	for _, seen := range []uint64{1, 2, 1 << 60} {
-		res := k.submit(k.Leader(1), &raftfsm.Request{BarrierSeen: seen, Mutations: []raftfsm.Mutation{{Mutation: k.put("a", fmt.Sprint(seen))}}})
-		if res.Err != nil || res.Token.Barrier != 0 {
-			t.Errorf("barrier %d: %v, and the shard is at %d", seen, res.Err, res.Token.Barrier)
+	simulated(t, func(t *testing.T) {
+		k := newCheckpointKit(t, testcluster.Options{})
+		for _, seen := range []uint64{1, 2, 1 << 60} {
+			res := k.submit(k.Leader(1), &raftfsm.Request{BarrierSeen: seen, Mutations: []raftfsm.Mutation{{Mutation: k.put("a", fmt.Sprint(seen))}}})
+			if res.Err != nil || res.Token.Barrier != 0 {
+				t.Errorf("barrier %d: %v, and the shard is at %d", seen, res.Err, res.Token.Barrier)
+			}
 		}
-	}
-	if c := k.mustCreate(); c.Number != 1 {
-		t.Errorf("checkpoint %d", c.Number)
-	}
+		if c := k.mustCreate(); c.Number != 1 {
+			t.Errorf("checkpoint %d", c.Number)
+		}
+	})
 }
 
 // B51, B56: a store that refuses fails the checkpoint with one clear cause; writes
 // go on, and what was kept is whole.
 func TestStoreInTroubleFailsTheCheckpointAlone(t *testing.T) {
-	t.Parallel()
-	k := newCheckpointKit(t, testcluster.Options{Configure: func(_ int, o *cluster.Options) { o.CheckpointTimeout = 3 * time.Second }})
-	k.mustWrite(k.put("a", "1"))
-	kept := k.mustCreate()
-	for _, c := range []struct {
-		name string
-		hook fault.Hook
-	}{
-		{"down", func(fault.Op, string) fault.Fault { return fault.Fault{Err: fault.Trouble("connection refused")} }},
-		{"files refused", func(op fault.Op, key string) fault.Fault {
-			if op == fault.OpPut && !strings.Contains(key, "_metadata") {
-				return fault.Fault{Err: fault.Trouble("no space")}
+	simulated(t, func(t *testing.T) {
+		k := newCheckpointKit(t, testcluster.Options{Configure: func(_ int, o *cluster.Options) { o.CheckpointTimeout = 3 * time.Second }})
+		k.mustWrite(k.put("a", "1"))
+		kept := k.mustCreate()
+		for _, c := range []struct {
+			name string
+			hook fault.Hook
+		}{
+			{"down", func(fault.Op, string) fault.Fault { return fault.Fault{Err: fault.Trouble("connection refused")} }},
+			{"files refused", func(op fault.Op, key string) fault.Fault {
+				if op == fault.OpPut && !strings.Contains(key, "_metadata") {
+					return fault.Fault{Err: fault.Trouble("no space")}
+				}
+				return fault.Fault{}
+			}},
+			{"metadata refused", func(op fault.Op, key string) fault.Fault {
+				if op == fault.OpPut && strings.Contains(key, "_metadata") {
+					return fault.Fault{Err: fault.Trouble("read-only")}
+				}
+				return fault.Fault{}
+			}},
+		} {
+			k.faults(c.hook)
+			k.mustWrite(k.put("a", c.name))
+			got, err := k.create(1)
+			if err != nil || got.Phase != meta.CheckpointFailed || got.Error == "" {
+				t.Errorf("%s: %v %+v", c.name, err, got)
+			} else {
+				t.Logf("%s: %s", c.name, got.Error)
 			}
-			return fault.Fault{}
-		}},
-		{"metadata refused", func(op fault.Op, key string) fault.Fault {
-			if op == fault.OpPut && strings.Contains(key, "_metadata") {
-				return fault.Fault{Err: fault.Trouble("read-only")}
+			if k.value("a") != c.name {
+				t.Errorf("%s: the write is not there", c.name)
 			}
-			return fault.Fault{}
-		}},
-	} {
-		k.faults(c.hook)
-		k.mustWrite(k.put("a", c.name))
-		got, err := k.create(1)
-		if err != nil || got.Phase != meta.CheckpointFailed || got.Error == "" {
-			t.Errorf("%s: %v %+v", c.name, err, got)
-		} else {
-			t.Logf("%s: %s", c.name, got.Error)
+			k.faults(func(fault.Op, string) fault.Fault { return fault.Fault{} })
 		}
-		if k.value("a") != c.name {
-			t.Errorf("%s: the write is not there", c.name)
+		if found, err := k.Node(0).VerifyCheckpoint(k.ctx(), kept.Number, false, nil); err != nil || len(found.Bad) > 0 {
+			t.Errorf("what was kept: %v %+v", err, found)
 		}
-		k.faults(func(fault.Op, string) fault.Fault { return fault.Fault{} })
-	}
-	if found, err := k.Node(0).VerifyCheckpoint(k.ctx(), kept.Number, false, nil); err != nil || len(found.Bad) > 0 {
-		t.Errorf("what was kept: %v %+v", err, found)
-	}
-	k.mustCreate()
+		k.mustCreate()
+	})
 }
 
 // What the registry knows and the store has not is stored again: the bucket was
 // emptied, or the nodes were given another one.
 func TestObjectsThatTheStoreHasLostAreStoredAgain(t *testing.T) {
-	t.Parallel()
-	k := newCheckpointKit(t, testcluster.Options{})
-	k.mustWrite(k.put("a", "1"))
-	k.mustCreate()
-	var keys []string
-	for o, err := range k.objects.List(k.ctx(), "", "") {
-		if err != nil {
-			t.Fatal(err)
+	simulated(t, func(t *testing.T) {
+		k := newCheckpointKit(t, testcluster.Options{})
+		k.mustWrite(k.put("a", "1"))
+		k.mustCreate()
+		var keys []string
+		for o, err := range k.objects.List(k.ctx(), "", "") {
+			if err != nil {
+				t.Fatal(err)
+			}
+			keys = append(keys, o.Key)
 		}
-		keys = append(keys, o.Key)
-	}
-	if err := k.objects.Delete(k.ctx(), keys...); err != nil || len(keys) == 0 {
-		t.Fatal(err, len(keys))
-	}
-	c := k.mustCreate()
-	if found, err := k.Node(0).VerifyCheckpoint(k.ctx(), c.Number, false, nil); err != nil || len(found.Bad) > 0 {
-		t.Errorf("%v %+v", err, found)
-	}
+		if err := k.objects.Delete(k.ctx(), keys...); err != nil || len(keys) == 0 {
+			t.Fatal(err, len(keys))
+		}
+		c := k.mustCreate()
+		if found, err := k.Node(0).VerifyCheckpoint(k.ctx(), c.Number, false, nil); err != nil || len(found.Bad) > 0 {
+			t.Errorf("%v %+v", err, found)
+		}
+	})
 }
 
 // The coordinator's node has another store than the uploaders: no checkpoint
 // completes that lies in two places.
 func TestNodesWithDifferentStoresCompleteNothing(t *testing.T) {
-	t.Parallel()
-	k := newCheckpointKit(t, testcluster.Options{})
-	k.mustWrite(k.put("a", "1"))
-	k.faults(func(op fault.Op, _ string) fault.Fault {
-		if op == fault.OpStat {
-			return fault.Fault{Err: base.ErrNotFound}
+	simulated(t, func(t *testing.T) {
+		k := newCheckpointKit(t, testcluster.Options{})
+		k.mustWrite(k.put("a", "1"))
+		k.faults(func(op fault.Op, _ string) fault.Fault {
+			if op == fault.OpStat {
+				return fault.Fault{Err: base.ErrNotFound}
+			}
+			return fault.Fault{}
+		})
+		c, err := k.create(0)
+		if err != nil || c.Phase != meta.CheckpointFailed || !strings.Contains(c.Error, "--object-store") {
+			t.Fatalf("%v %+v", err, c)
 		}
-		return fault.Fault{}
+		k.faults(func(fault.Op, string) fault.Fault { return fault.Fault{} })
+		k.mustCreate()
 	})
-	c, err := k.create(0)
-	if err != nil || c.Phase != meta.CheckpointFailed || !strings.Contains(c.Error, "--object-store") {
-		t.Fatalf("%v %+v", err, c)
-	}
-	k.faults(func(fault.Op, string) fault.Fault { return fault.Fault{} })
-	k.mustCreate()
 }
 
 // Whoever is restarted while a checkpoint runs, it ends, and the next one is whole.
@@ -535,61 +540,65 @@ func (k *checkpointKit) index(id base.NodeID) int {
 }
 
 func TestAutomaticCheckpoints(t *testing.T) {
-	t.Parallel()
-	k := newCheckpointKit(t, testcluster.Options{Configure: func(_ int, o *cluster.Options) {
-		o.CheckpointInterval, o.CheckpointRetain = 100*time.Millisecond, 2
-	}})
-	k.mustWrite(k.put("a", "1"))
-	k.Eventually("three checkpoints were made and two are kept", func() error {
-		list, err := k.Node(0).Checkpoints(k.ctx())
-		if err != nil {
-			return err
-		}
-		completed := 0
-		for _, c := range list.Checkpoints {
-			if c.Phase == meta.CheckpointCompleted && c.Automatic {
-				completed++
+	simulated(t, func(t *testing.T) {
+		k := newCheckpointKit(t, testcluster.Options{Configure: func(_ int, o *cluster.Options) {
+			o.CheckpointInterval, o.CheckpointRetain = 100*time.Millisecond, 2
+		}})
+		k.mustWrite(k.put("a", "1"))
+		k.Eventually("three checkpoints were made and two are kept", func() error {
+			list, err := k.Node(0).Checkpoints(k.ctx())
+			if err != nil {
+				return err
 			}
-		}
-		if n := len(list.Checkpoints); n == 0 || list.Checkpoints[n-1].Number < 4 || completed != 2 {
-			return fmt.Errorf("%d checkpoints, %d completed", n, completed)
-		}
-		return nil
+			completed := 0
+			for _, c := range list.Checkpoints {
+				if c.Phase == meta.CheckpointCompleted && c.Automatic {
+					completed++
+				}
+			}
+			if n := len(list.Checkpoints); n == 0 || list.Checkpoints[n-1].Number < 4 || completed != 2 {
+				return fmt.Errorf("%d checkpoints, %d completed", n, completed)
+			}
+			return nil
+		})
 	})
 }
 
 func TestCheckpointsWithoutAStoreAreRefused(t *testing.T) {
-	k := newKit(t, testcluster.Options{Nodes: 1})
-	err := k.Node(0).CreateCheckpoint(k.ctx(), func(*cluster.CheckpointInfo) error { return nil })
-	if !errors.Is(err, base.ErrUnsupported) || !strings.Contains(err.Error(), "--object-store") {
-		t.Errorf("%v", err)
-	}
+	simulated(t, func(t *testing.T) {
+		k := newKit(t, testcluster.Options{Nodes: 1})
+		err := k.Node(0).CreateCheckpoint(k.ctx(), func(*cluster.CheckpointInfo) error { return nil })
+		if !errors.Is(err, base.ErrUnsupported) || !strings.Contains(err.Error(), "--object-store") {
+			t.Errorf("%v", err)
+		}
+	})
 }
 
 // A process that has lost its data directory, and so belongs to no cluster, is not
 // the node of its name: nobody waits for it to upload a shard.
 func TestNodeWithoutItsDirectoryUploadsNothing(t *testing.T) {
-	t.Parallel()
-	g := &rumour{nodes: 3}
-	k := newCheckpointKit(t, testcluster.Options{Shards: 1, Engine: "mem", Configure: func(_ int, o *cluster.Options) { o.Gossip = g }})
-	k.mustWrite(k.put("k", "v"))
-	lost := k.mustCreate().Shards[0].Uploader
-	k.Stop(k.index(lost))
-	g.unbound.Store(&lost)
-	top, err := k.Node(k.Running()[0]).Topology(k.ctx(), 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, n := range top.Nodes {
-		if n.Alive == (n.ID == lost) {
-			t.Errorf("node %s is alive: %v", n.ID, n.Alive)
+	simulated(t, func(t *testing.T) {
+		g := &rumour{nodes: 3}
+		k := newCheckpointKit(t, testcluster.Options{Shards: 1, Engine: "mem", Configure: func(_ int, o *cluster.Options) { o.Gossip = g }})
+		k.mustWrite(k.put("k", "v"))
+		lost := k.mustCreate().Shards[0].Uploader
+		k.Stop(k.index(lost))
+		g.unbound.Store(&lost)
+		top, err := k.Node(k.Running()[0]).Topology(k.ctx(), 0)
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	k.Eventually("another node uploads", func() error { // it may have led
-		c, err := k.create(k.Running()[0])
-		if err == nil && (c.Phase != meta.CheckpointCompleted || c.Shards[0].Uploader == lost) {
-			t.Fatalf("%+v", c)
+		for _, n := range top.Nodes {
+			if n.Alive == (n.ID == lost) {
+				t.Errorf("node %s is alive: %v", n.ID, n.Alive)
+			}
 		}
-		return err
+		k.Eventually("another node uploads", func() error { // it may have led
+			c, err := k.create(k.Running()[0])
+			if err == nil && (c.Phase != meta.CheckpointCompleted || c.Shards[0].Uploader == lost) {
+				t.Fatalf("%+v", c)
+			}
+			return err
+		})
 	})
 }

@@ -32,20 +32,21 @@ func TestDoneOperationsSurviveARestartOfAllNodes(t *testing.T) {
 
 // Cluster version 3 left the parent's image in a child's store on the memory engine.
 func TestChildWhoseStoreIsStillTheParentsOpensFromItsSnapshot(t *testing.T) {
-	t.Parallel()
-	m := &members{newKit(t, testcluster.Options{Nodes: 1}), 0}
-	m.putAll(1)
-	_, _, err := m.Node(0).SnapshotShard(m.ctx(), 1)
-	m.noError(err)
-	parent := filepath.Join(t.TempDir(), "parent")
-	m.Stop(0)
-	m.noError(handover.Link(filepath.Join(m.Dir(0), "groups/1/1/store-1"), parent))
-	m.Start(0)
-	m.reshape(splitOf(1))
-	m.Stop(0)
-	child := filepath.Join(m.Dir(0), "groups/2/1/store-1")
-	m.noError(os.RemoveAll(child))
-	m.noError(os.Rename(parent, child))
-	m.Start(0)
-	m.wantAll(1)
+	simulated(t, func(t *testing.T) {
+		m := &members{newKit(t, testcluster.Options{Nodes: 1}), 0}
+		m.putAll(1)
+		_, _, err := m.Node(0).SnapshotShard(m.ctx(), 1)
+		m.noError(err)
+		parent := filepath.Join(t.TempDir(), "parent")
+		m.Stop(0)
+		m.noError(handover.Link(filepath.Join(m.Dir(0), "groups/1/1/store-1"), parent))
+		m.Start(0)
+		m.reshape(splitOf(1))
+		m.Stop(0)
+		child := filepath.Join(m.Dir(0), "groups/2/1/store-1")
+		m.noError(os.RemoveAll(child))
+		m.noError(os.Rename(parent, child))
+		m.Start(0)
+		m.wantAll(1)
+	})
 }

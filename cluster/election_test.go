@@ -21,8 +21,7 @@ func TestVoterThatMissedAMembershipChangeElectsTheNewMember(t *testing.T) {
 			m.Stop(0)
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		simulatedRun(t, name, func(t *testing.T) {
 			m := &members{newKit(t, testcluster.Options{}), 1}
 			m.putKey("k", 1)
 			m.Stop(2)
@@ -42,30 +41,31 @@ func TestVoterThatMissedAMembershipChangeElectsTheNewMember(t *testing.T) {
 }
 
 func TestUncommittedDemotionDoesNotBlockTheElection(t *testing.T) {
-	t.Parallel()
-	m := &members{newKit(t, testcluster.Options{Nodes: 4, Replication: 4}), 0}
-	m.putKey("k", 1)
-	var leader int
-	m.Eventually("only the demoted replica has its demotion", func() error {
-		m.Net.HealAll()
-		m.awaitStatus("")
-		leader = m.Leader(1)
-		demoted, name := (leader+1)%4, func(i int) string { return string(testcluster.ID((leader + i) % 4)) }
-		m.Net.Isolate(name(0), name(2), name(3))
-		m.Node(leader).Demote(1, testcluster.ID(demoted))
-		var has bool
-		m.Eventually("the entry arrives or the leader steps down", func() error {
-			if has = !m.groupsOn(demoted)[1].Voter; !has && m.Node(leader).Leads(1) {
-				return errors.New("neither")
+	simulated(t, func(t *testing.T) {
+		m := &members{newKit(t, testcluster.Options{Nodes: 4, Replication: 4}), 0}
+		m.putKey("k", 1)
+		var leader int
+		m.Eventually("only the demoted replica has its demotion", func() error {
+			m.Net.HealAll()
+			m.awaitStatus("")
+			leader = m.Leader(1)
+			demoted, name := (leader+1)%4, func(i int) string { return string(testcluster.ID((leader + i) % 4)) }
+			m.Net.Isolate(name(0), name(2), name(3))
+			m.Node(leader).Demote(1, testcluster.ID(demoted))
+			var has bool
+			m.Eventually("the entry arrives or the leader steps down", func() error {
+				if has = !m.groupsOn(demoted)[1].Voter; !has && m.Node(leader).Leads(1) {
+					return errors.New("neither")
+				}
+				return nil
+			})
+			if !has {
+				return errors.New("the leader stepped down first")
 			}
 			return nil
 		})
-		if !has {
-			return errors.New("the leader stepped down first")
-		}
-		return nil
+		m.Stop(leader)
+		m.via = (leader + 1) % 4
+		m.putKey("k", 2)
 	})
-	m.Stop(leader)
-	m.via = (leader + 1) % 4
-	m.putKey("k", 2)
 }

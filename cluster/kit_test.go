@@ -277,6 +277,18 @@ func (k *kit) generation(node int) uint64 {
 	return 0
 }
 
+// simulated runs a test on the memory engine in simulated time, beside other tests.
+// Nothing may follow it in the test.
+func simulated(t *testing.T, f func(t *testing.T)) {
+	t.Parallel()
+	synctest.Test(t, f)
+}
+
+// simulatedRun is simulated for a subtest.
+func simulatedRun(t *testing.T, name string, f func(t *testing.T)) {
+	t.Run(name, func(t *testing.T) { simulated(t, f) })
+}
+
 // engines are those that eachEngine runs on; under the race detector only mem.
 var engines = []string{"mem", "rocks"}
 
@@ -292,8 +304,8 @@ func eachEngine(t *testing.T, f func(t *testing.T, engine string)) {
 	})
 }
 
-// eachEngineInRealTime is for tests that have subtests, measure time or keep a load
-// running: simulated time stands still while any goroutine works.
+// eachEngineInRealTime is for tests that have subtests, measure time, depend on the age
+// of files or keep a load running: simulated time stands still while any goroutine works.
 func eachEngineInRealTime(t *testing.T, f func(t *testing.T, engine string)) {
 	for _, e := range engines {
 		t.Run(e, func(t *testing.T) {

@@ -150,52 +150,53 @@ func TestOneSurvivorOfThreeBecomesTheClusterAgain(t *testing.T) {
 }
 
 func TestLostNodesStayBanned(t *testing.T) {
-	t.Parallel()
-	m := &members{newKit(t, testcluster.Options{}), 0}
-	m.awaitStatus("")
-	m.recoverFrom(m.lose(1, 2))
-	m.putAll(2)
-	for _, i := range []int{1, 2} {
-		m.Start(i)
-		m.awaitRemoved(i)
-	}
-	m.Stop(0) // they are a majority of the cluster that they remember, and nobody is there to tell them
-	m.restartAll()
-	m.awaitRemoved(1)
-	m.awaitRemoved(2)
-	m.Start(0)
-	m.wantAll(2)
+	simulated(t, func(t *testing.T) {
+		m := &members{newKit(t, testcluster.Options{}), 0}
+		m.awaitStatus("")
+		m.recoverFrom(m.lose(1, 2))
+		m.putAll(2)
+		for _, i := range []int{1, 2} {
+			m.Start(i)
+			m.awaitRemoved(i)
+		}
+		m.Stop(0) // they are a majority of the cluster that they remember, and nobody is there to tell them
+		m.restartAll()
+		m.awaitRemoved(1)
+		m.awaitRemoved(2)
+		m.Start(0)
+		m.wantAll(2)
+	})
 }
 
 func TestRecoveryRefusesWrongLists(t *testing.T) {
-	t.Parallel()
-	build := 3
-	m := &members{newKit(t, testcluster.Options{Configure: func(_ int, o *cluster.Options) { o.MaxClusterVersion = build }}), 0}
-	m.putAll(1)
-	m.awaitReplicated()
-	m.refusesRecovery(lostNodes(), "name the nodes")
-	m.refusesRecovery(lostNodes(0), "node n1 is alive")
-	m.refusesRecovery(lostNodes(1, 2), "node n2 is alive")
-	m.refusesRecovery(lostNodes(8), `"n9" is not a node`)
-	m.emptyDisk(1) // a process without the node's data is not the node
-	req := m.lose(2)
-	req.Lost = append(req.Lost, "n2")
-	m.refusesRecovery(req, "restart it with the new build")
-	build = 0
-	m.Restart(0)
-	m.refusesRecovery(lostNodes(1), "node n3 does not answer")
-	if plan := m.requestRecovery(dryRun(req)); !strings.Contains(strings.Join(plan.Notes, ";"), "from 3 to 4") || m.Node(0).Identity().Version != 3 {
-		t.Fatalf("at cluster version 3: %+v, %+v", plan, m.Node(0).Identity())
-	}
-	m.recoverFrom(req)
-	m.wantAll(1)
+	simulated(t, func(t *testing.T) {
+		build := 3
+		m := &members{newKit(t, testcluster.Options{Configure: func(_ int, o *cluster.Options) { o.MaxClusterVersion = build }}), 0}
+		m.putAll(1)
+		m.awaitReplicated()
+		m.refusesRecovery(lostNodes(), "name the nodes")
+		m.refusesRecovery(lostNodes(0), "node n1 is alive")
+		m.refusesRecovery(lostNodes(1, 2), "node n2 is alive")
+		m.refusesRecovery(lostNodes(8), `"n9" is not a node`)
+		m.emptyDisk(1) // a process without the node's data is not the node
+		req := m.lose(2)
+		req.Lost = append(req.Lost, "n2")
+		m.refusesRecovery(req, "restart it with the new build")
+		build = 0
+		m.Restart(0)
+		m.refusesRecovery(lostNodes(1), "node n3 does not answer")
+		if plan := m.requestRecovery(dryRun(req)); !strings.Contains(strings.Join(plan.Notes, ";"), "from 3 to 4") || m.Node(0).Identity().Version != 3 {
+			t.Fatalf("at cluster version 3: %+v, %+v", plan, m.Node(0).Identity())
+		}
+		m.recoverFrom(req)
+		m.wantAll(1)
+	})
 }
 
 func TestRecoveryLeavesHealthyShardsWhole(t *testing.T) {
 	t.Parallel()
 	for name, lost := range map[string][]int{"the system group has a majority": {3, 4}, "it has none": {0, 3, 4}} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		simulatedRun(t, name, func(t *testing.T) {
 			m := &members{newKit(t, testcluster.Options{Nodes: 5, Shards: 5}), 0}
 			m.putAll(1)
 			m.awaitStatus("")
@@ -343,108 +344,113 @@ func (m *members) rollBackTo(number uint64) {
 }
 
 func TestRecoveryDoesNotBringBackWhatARollbackHasUndone(t *testing.T) {
-	t.Parallel()
-	k, m, want := newUnreplicated(t, "mem")
-	m.putAll(1)
-	first := k.mustCreate()
-	m.putAll(2)
-	k.mustCreate()
-	m.rollBackTo(first.Number)
-	m.putAll(3)
-	m.recoverFrom(m.lose(2))
-	want(1, 3)
+	simulated(t, func(t *testing.T) {
+		k, m, want := newUnreplicated(t, "mem")
+		m.putAll(1)
+		first := k.mustCreate()
+		m.putAll(2)
+		k.mustCreate()
+		m.rollBackTo(first.Number)
+		m.putAll(3)
+		m.recoverFrom(m.lose(2))
+		want(1, 3)
+	})
 }
 
 func TestShardWithoutASourceIsEmptiedOnlyOnRequest(t *testing.T) {
-	t.Parallel()
-	_, m, want := newUnreplicated(t, "mem")
-	m.putAll(1)
-	req := m.lose(2)
-	stepFrom(t, m.requestRecovery(dryRun(req)), recovery.FromNothing)
-	m.refusesRecovery(req, "--allow-empty")
-	m.Start(2)
-	want(1, 1)
-	m.lose(2)
-	req.AllowEmpty = true
-	m.recoverFrom(req)
-	want(0, 1)
+	simulated(t, func(t *testing.T) {
+		_, m, want := newUnreplicated(t, "mem")
+		m.putAll(1)
+		req := m.lose(2)
+		stepFrom(t, m.requestRecovery(dryRun(req)), recovery.FromNothing)
+		m.refusesRecovery(req, "--allow-empty")
+		m.Start(2)
+		want(1, 1)
+		m.lose(2)
+		req.AllowEmpty = true
+		m.recoverFrom(req)
+		want(0, 1)
+	})
 }
 
 func TestRecoveryWhoseSourceIsLostIsPlannedAgain(t *testing.T) {
-	t.Parallel()
-	k, m, want := newUnreplicated(t, "mem")
-	m.putAll(1)
-	only := k.mustCreate()
-	m.putAll(2)
-	req := m.lose(2)
-	k.failFetchesOfARecovery()
-	first := m.requestRecovery(req)
-	m.awaitPhase(first.Operation, meta.PhaseRecoverRebuild, "cannot build")
-	k.loseMetadata(1, only.Number)
-	k.faults(func(fault.Op, string) fault.Fault { return fault.Fault{} })
-	req.AllowEmpty = true
-	m.recoverFrom(req)
-	m.awaitPhase(first.Operation, meta.PhaseFailed, "ended by the recovery")
-	want(0, 2)
+	simulated(t, func(t *testing.T) {
+		k, m, want := newUnreplicated(t, "mem")
+		m.putAll(1)
+		only := k.mustCreate()
+		m.putAll(2)
+		req := m.lose(2)
+		k.failFetchesOfARecovery()
+		first := m.requestRecovery(req)
+		m.awaitPhase(first.Operation, meta.PhaseRecoverRebuild, "cannot build")
+		k.loseMetadata(1, only.Number)
+		k.faults(func(fault.Op, string) fault.Fault { return fault.Fault{} })
+		req.AllowEmpty = true
+		m.recoverFrom(req)
+		m.awaitPhase(first.Operation, meta.PhaseFailed, "ended by the recovery")
+		want(0, 2)
+	})
 }
 
 func TestSurvivorThatMissedACheckpointIsRefused(t *testing.T) {
-	t.Parallel()
-	k := newCheckpointKit(t, testcluster.Options{Gossip: true})
-	m := &members{k.kit, 1}
-	m.awaitStatus("")
-	m.Stop(0)
-	m.putAll(1)
-	m.Eventually("a checkpoint completes without n1", func() error {
-		if c, err := k.create(1); err != nil || c.Phase != meta.CheckpointCompleted {
-			return fmt.Errorf("%+v, %w", c, err)
-		}
-		return nil
+	simulated(t, func(t *testing.T) {
+		k := newCheckpointKit(t, testcluster.Options{Gossip: true})
+		m := &members{k.kit, 1}
+		m.awaitStatus("")
+		m.Stop(0)
+		m.putAll(1)
+		m.Eventually("a checkpoint completes without n1", func() error {
+			if c, err := k.create(1); err != nil || c.Phase != meta.CheckpointCompleted {
+				return fmt.Errorf("%+v, %w", c, err)
+			}
+			return nil
+		})
+		m.Stop(1)
+		m.Stop(2)
+		m.Start(0)
+		m.refusesRecovery(m.lose(1, 2), "cluster init --restore")
 	})
-	m.Stop(1)
-	m.Stop(2)
-	m.Start(0)
-	m.refusesRecovery(m.lose(1, 2), "cluster init --restore")
 }
 
 // The only copy is on a survivor that missed its move. That one restarts, which ends its
 // hold, and then learns of the move before it learns of the recovery.
 func TestRestartedSurvivorKeepsASourceThatHadMovedAway(t *testing.T) {
-	t.Parallel()
-	m := &members{newKit(t, testcluster.Options{Nodes: 5}), 0}
-	m.putAll(1)
-	m.awaitStatus("")
-	m.awaitReplicated()
-	var holders, free []int
-	for _, i := range m.Running() {
-		if len(m.groupsOn(i)) > 1 {
-			holders = append(holders, i)
-		} else {
-			free = append(free, i)
+	simulated(t, func(t *testing.T) {
+		m := &members{newKit(t, testcluster.Options{Nodes: 5}), 0}
+		m.putAll(1)
+		m.awaitStatus("")
+		m.awaitReplicated()
+		var holders, free []int
+		for _, i := range m.Running() {
+			if len(m.groupsOn(i)) > 1 {
+				holders = append(holders, i)
+			} else {
+				free = append(free, i)
+			}
 		}
-	}
-	source, target, coordinator := holders[0], free[0], free[1]
-	m.Stop(source)
-	m.via = coordinator
-	m.reshape(cluster.RescaleRequest{Kind: meta.OperationMove, Shard: 1, From: testcluster.ID(source), Node: testcluster.ID(target)})
-	req := m.lose(holders[1], holders[2], target)
-	m.noError(m.Node(coordinator).CompactSystem())
-	m.Start(source)
-	m.Node(source).MuteGroup(base.SystemGroup)
-	plan := m.requestRecovery(req)
-	m.wantSources(plan, "replica! replica!")
+		source, target, coordinator := holders[0], free[0], free[1]
+		m.Stop(source)
+		m.via = coordinator
+		m.reshape(cluster.RescaleRequest{Kind: meta.OperationMove, Shard: 1, From: testcluster.ID(source), Node: testcluster.ID(target)})
+		req := m.lose(holders[1], holders[2], target)
+		m.noError(m.Node(coordinator).CompactSystem())
+		m.Start(source)
+		m.Node(source).MuteGroup(base.SystemGroup)
+		plan := m.requestRecovery(req)
+		m.wantSources(plan, "replica! replica!")
 
-	m.Stop(source)
-	from, to := string(testcluster.ID(coordinator)), string(testcluster.ID(source))
-	m.Net.SetDelay(from, to, 100*time.Millisecond, 0) // between the snapshot and the entries after it
-	m.Start(source)
-	m.Eventually("the source learns of the recovery", func() error {
-		if top, err := m.Node(source).Topology(m.ctx(), 0); err != nil || top.Incarnation != plan.Incarnation {
-			return errors.Join(errors.New("not yet"), err)
-		}
-		return nil
+		m.Stop(source)
+		from, to := string(testcluster.ID(coordinator)), string(testcluster.ID(source))
+		m.Net.SetDelay(from, to, 100*time.Millisecond, 0) // between the snapshot and the entries after it
+		m.Start(source)
+		m.Eventually("the source learns of the recovery", func() error {
+			if top, err := m.Node(source).Topology(m.ctx(), 0); err != nil || top.Incarnation != plan.Incarnation {
+				return errors.Join(errors.New("not yet"), err)
+			}
+			return nil
+		})
+		m.Net.SetDelay(from, to, 0, 0)
+		m.awaitPhase(plan.Operation, meta.PhaseDone, "")
+		m.wantAll(1)
 	})
-	m.Net.SetDelay(from, to, 0, 0)
-	m.awaitPhase(plan.Operation, meta.PhaseDone, "")
-	m.wantAll(1)
 }

@@ -111,7 +111,7 @@ func TestRestartedShardServesWithoutASystemQuorum(t *testing.T) {
 func TestNodeRestartedAloneKnowsTheMetadata(t *testing.T) {
 	t.Parallel()
 	for _, compact := range []bool{false, true} {
-		t.Run(fmt.Sprintf("snapshot %v", compact), func(t *testing.T) {
+		simulatedRun(t, fmt.Sprintf("snapshot %v", compact), func(t *testing.T) {
 			k := newKit(t, testcluster.Options{})
 			k.mustWrite(k.put("k", "v"))
 			var rev base.Revision
@@ -168,60 +168,62 @@ func TestNodeRestartedAloneKnowsTheMetadata(t *testing.T) {
 // R3: a system log that has lost entries which the node applied is not followed;
 // the node's replica comes back under a new id.
 func TestSystemLogThatLostAppliedEntriesIsRebuilt(t *testing.T) {
-	t.Parallel()
-	k := newKit(t, testcluster.Options{})
-	f := (k.Leader(base.SystemGroup) + 1) % 3
-	k.Eventually("the metadata is noted", func() error {
-		if rev := k.Node(f).NotedRevision(); rev < k.rev {
-			return fmt.Errorf("revision %d of %d", rev, k.rev)
+	simulated(t, func(t *testing.T) {
+		k := newKit(t, testcluster.Options{})
+		f := (k.Leader(base.SystemGroup) + 1) % 3
+		k.Eventually("the metadata is noted", func() error {
+			if rev := k.Node(f).NotedRevision(); rev < k.rev {
+				return fmt.Errorf("revision %d of %d", rev, k.rev)
+			}
+			return nil
+		})
+		k.Stop(f)
+		l, err := raftlog.Open(filepath.Join(k.Dir(f), "raftlog"), raftlog.Options{})
+		if err != nil {
+			t.Fatal(err)
 		}
-		return nil
+		g := l.Group(base.SystemGroup)
+		last, err := g.LastIndex()
+		if err == nil {
+			err = errors.Join(g.DeleteRange(3, last), l.Close())
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		k.Start(f)
+		k.WaitReady()
+		if got := k.Node(f).Identity().SystemGeneration; got != 2 {
+			t.Fatalf("the system replica is generation %d, want 2", got)
+		}
+		if rev, _ := k.Node(f).SystemState(); rev < k.rev {
+			t.Fatalf("the rebuilt replica is at revision %d, want %d", rev, k.rev)
+		}
 	})
-	k.Stop(f)
-	l, err := raftlog.Open(filepath.Join(k.Dir(f), "raftlog"), raftlog.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	g := l.Group(base.SystemGroup)
-	last, err := g.LastIndex()
-	if err == nil {
-		err = errors.Join(g.DeleteRange(3, last), l.Close())
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	k.Start(f)
-	k.WaitReady()
-	if got := k.Node(f).Identity().SystemGeneration; got != 2 {
-		t.Fatalf("the system replica is generation %d, want 2", got)
-	}
-	if rev, _ := k.Node(f).SystemState(); rev < k.rev {
-		t.Fatalf("the rebuilt replica is at revision %d, want %d", rev, k.rev)
-	}
 }
 
 // Every group of a node goes on, and says so, with a quorum or without; the
 // probe that shows it neither deposes a leader nor makes one.
 func TestGroupsHaveAPulseWithoutAQuorum(t *testing.T) {
-	t.Parallel()
-	k := newKit(t, testcluster.Options{})
-	leader := k.Leader(1)
-	term := k.Node(leader).Term(1)
-	for i := range 3 {
+	simulated(t, func(t *testing.T) {
+		k := newKit(t, testcluster.Options{})
+		leader := k.Leader(1)
+		term := k.Node(leader).Term(1)
+		for i := range 3 {
+			since := time.Now()
+			k.Node(i).FeelPulses()
+			k.Eventually("every group has answered", func() error { return k.Node(i).PulsesSince(since) })
+		}
+		if got := k.Node(leader).Term(1); got != term || !k.Node(leader).Leads(1) {
+			t.Fatalf("probing took the leader from term %d to %d", term, got)
+		}
+		alone := (leader + 1) % 3
+		k.Stop(leader)
+		k.Stop((leader + 2) % 3)
 		since := time.Now()
-		k.Node(i).FeelPulses()
-		k.Eventually("every group has answered", func() error { return k.Node(i).PulsesSince(since) })
-	}
-	if got := k.Node(leader).Term(1); got != term || !k.Node(leader).Leads(1) {
-		t.Fatalf("probing took the leader from term %d to %d", term, got)
-	}
-	alone := (leader + 1) % 3
-	k.Stop(leader)
-	k.Stop((leader + 2) % 3)
-	since := time.Now()
-	k.Node(alone).FeelPulses()
-	k.Eventually("the groups of a node alone have answered", func() error { return k.Node(alone).PulsesSince(since) })
-	if err := k.Node(alone).Live(); err != nil {
-		t.Fatalf("a node alone: %v", err)
-	}
+		k.Node(alone).FeelPulses()
+		k.Eventually("the groups of a node alone have answered", func() error { return k.Node(alone).PulsesSince(since) })
+		if err := k.Node(alone).Live(); err != nil {
+			t.Fatalf("a node alone: %v", err)
+		}
+	})
 }

@@ -171,91 +171,92 @@ func operationFetches(k *kit, node int, kind string) ([]cluster.ShardFetch, erro
 // Who asks is told how many bytes have come, by whichever node, while nothing of it
 // is written to the metadata.
 func TestRollbackTellsHowFarItIs(t *testing.T) {
-	t.Parallel()
-	g, regs := &gate{}, make([]*prometheus.Registry, 3)
-	k := newRollingKit(t, testcluster.Options{Engine: "mem", Configure: gated(g, regs)})
-	k.more()
-	large(k.router, k.keys)
-	n := k.checkpoint()
-	k.more()
-	was := k.top.Incarnation
-	g.shut(k.checkpointKit, n)
-	defer g.lift()
-	ended := make(chan error, 1)
-	heard := make(chan *cluster.RollbackInfo, 1000)
-	go func() {
-		defer close(heard)
-		info, err := k.back(0, n, func(i *cluster.RollbackInfo) { heard <- i })
-		if err == nil && info.Phase != meta.PhaseDone {
-			err = fmt.Errorf("%+v", info)
-		}
-		ended <- err
-	}()
-	due := map[base.GroupID]int64{}
-	k.Eventually("a part of the files is here", func() error {
-		info, err := k.Node(1).RollbackStatus(k.ctx(), 0)
-		if err != nil {
-			return err
-		}
-		var fetches []cluster.ShardFetch
-		for _, s := range info.Shards {
-			fetches = append(fetches, s.Fetch)
-			due[s.Group] = s.Fetch.Due
-			if s.Fetch.Due < 3*s.Bytes/2 {
-				return fmt.Errorf("%+v", s)
+	simulated(t, func(t *testing.T) {
+		g, regs := &gate{}, make([]*prometheus.Registry, 3)
+		k := newRollingKit(t, testcluster.Options{Engine: "mem", Configure: gated(g, regs)})
+		k.more()
+		large(k.router, k.keys)
+		n := k.checkpoint()
+		k.more()
+		was := k.top.Incarnation
+		g.shut(k.checkpointKit, n)
+		defer g.lift()
+		ended := make(chan error, 1)
+		heard := make(chan *cluster.RollbackInfo, 1000)
+		go func() {
+			defer close(heard)
+			info, err := k.back(0, n, func(i *cluster.RollbackInfo) { heard <- i })
+			if err == nil && info.Phase != meta.PhaseDone {
+				err = fmt.Errorf("%+v", info)
 			}
-		}
-		return begun(fetches, 2, nil)
-	})
-	revision := k.revision()
-	fetches, err := operationFetches(k.kit, 2, meta.OperationRollback)
-	if err == nil {
-		err = begun(fetches, 2, func(g base.GroupID) int64 { return due[g] })
-	}
-	if err != nil {
-		t.Error(err)
-	}
-	told := false
-	for i := range heard {
-		if told = i.Shards[0].Fetch.Here > 0 && i.Phase == meta.PhaseRollbackPrepare; told {
-			break // by a message for nothing else
-		}
-	}
-	if now := k.revision(); !told || now != revision {
-		t.Errorf("told: %t; the metadata went from revision %d to %d", told, revision, now)
-	}
-	if sum(t, regs[0], "keelstate_fetch_due_bytes", "") <= 0 || sum(t, regs[0], "keelstate_fetched_bytes_total", "store") < 2*gateAt {
-		t.Errorf("%v bytes are due, %v came", sum(t, regs[0], "keelstate_fetch_due_bytes", ""), sum(t, regs[0], "keelstate_fetched_bytes_total", "store"))
-	}
-	g.lift()
-	all := false
-	for i := range heard {
-		whole := len(i.Shards) > 0
-		for _, s := range i.Shards {
-			whole = whole && s.Fetch.Due > 0 && s.Fetch.Here == s.Fetch.Due
-		}
-		all = all || whole
-	}
-	if err := <-ended; err != nil || !all {
-		t.Fatalf("%v; all bytes were told of: %t", err, all)
-	}
-	k.renew(was)
-	k.holds(n)
-	var want float64
-	for _, d := range due {
-		want += float64(d) / 3
-	}
-	for i, reg := range regs {
-		if got := sum(t, reg, "keelstate_fetched_bytes_total", "store"); got != want {
-			t.Errorf("node %d has fetched %v bytes of %v", i, got, want)
-		}
-		k.Eventually("nothing is due", func() error {
-			if d := sum(t, reg, "keelstate_fetch_due_bytes", ""); d != 0 {
-				return fmt.Errorf("%v bytes", d)
+			ended <- err
+		}()
+		due := map[base.GroupID]int64{}
+		k.Eventually("a part of the files is here", func() error {
+			info, err := k.Node(1).RollbackStatus(k.ctx(), 0)
+			if err != nil {
+				return err
 			}
-			return nil
+			var fetches []cluster.ShardFetch
+			for _, s := range info.Shards {
+				fetches = append(fetches, s.Fetch)
+				due[s.Group] = s.Fetch.Due
+				if s.Fetch.Due < 3*s.Bytes/2 {
+					return fmt.Errorf("%+v", s)
+				}
+			}
+			return begun(fetches, 2, nil)
 		})
-	}
+		revision := k.revision()
+		fetches, err := operationFetches(k.kit, 2, meta.OperationRollback)
+		if err == nil {
+			err = begun(fetches, 2, func(g base.GroupID) int64 { return due[g] })
+		}
+		if err != nil {
+			t.Error(err)
+		}
+		told := false
+		for i := range heard {
+			if told = i.Shards[0].Fetch.Here > 0 && i.Phase == meta.PhaseRollbackPrepare; told {
+				break // by a message for nothing else
+			}
+		}
+		if now := k.revision(); !told || now != revision {
+			t.Errorf("told: %t; the metadata went from revision %d to %d", told, revision, now)
+		}
+		if sum(t, regs[0], "keelstate_fetch_due_bytes", "") <= 0 || sum(t, regs[0], "keelstate_fetched_bytes_total", "store") < 2*gateAt {
+			t.Errorf("%v bytes are due, %v came", sum(t, regs[0], "keelstate_fetch_due_bytes", ""), sum(t, regs[0], "keelstate_fetched_bytes_total", "store"))
+		}
+		g.lift()
+		all := false
+		for i := range heard {
+			whole := len(i.Shards) > 0
+			for _, s := range i.Shards {
+				whole = whole && s.Fetch.Due > 0 && s.Fetch.Here == s.Fetch.Due
+			}
+			all = all || whole
+		}
+		if err := <-ended; err != nil || !all {
+			t.Fatalf("%v; all bytes were told of: %t", err, all)
+		}
+		k.renew(was)
+		k.holds(n)
+		var want float64
+		for _, d := range due {
+			want += float64(d) / 3
+		}
+		for i, reg := range regs {
+			if got := sum(t, reg, "keelstate_fetched_bytes_total", "store"); got != want {
+				t.Errorf("node %d has fetched %v bytes of %v", i, got, want)
+			}
+			k.Eventually("nothing is due", func() error {
+				if d := sum(t, reg, "keelstate_fetch_due_bytes", ""); d != 0 {
+					return fmt.Errorf("%v bytes", d)
+				}
+				return nil
+			})
+		}
+	})
 }
 
 // revision is that of the metadata.
@@ -269,37 +270,38 @@ func (k *rollingKit) revision() base.Revision {
 }
 
 func TestRestoreTellsHowFarItIs(t *testing.T) {
-	t.Parallel()
-	k, keys, _, _ := checkpointed(t)
-	large(newRouter(k), keys)
-	c := k.mustCreate()
-	g, regs := &gate{}, make([]*prometheus.Registry, 3)
-	next := k.sharing(testcluster.Options{Nodes: 3, Shards: 3, KeyGroups: 12, Configure: gated(g, regs)})
-	g.shut(k, c.Number)
-	defer g.lift()
-	next.Eventually("a part of the files is here", func() error {
-		for node := range 2 { // the founder, and one that passes it on
-			reply, err := next.Node(node).Init(initCtx(t, 2*time.Second), next.restoreSpec(c.URI))
+	simulated(t, func(t *testing.T) {
+		k, keys, _, _ := checkpointed(t)
+		large(newRouter(k), keys)
+		c := k.mustCreate()
+		g, regs := &gate{}, make([]*prometheus.Registry, 3)
+		next := k.sharing(testcluster.Options{Nodes: 3, Shards: 3, KeyGroups: 12, Configure: gated(g, regs)})
+		g.shut(k, c.Number)
+		defer g.lift()
+		next.Eventually("a part of the files is here", func() error {
+			for node := range 2 { // the founder, and one that passes it on
+				reply, err := next.Node(node).Init(initCtx(t, 2*time.Second), next.restoreSpec(c.URI))
+				if err != nil {
+					return err
+				}
+				if err := begun(reply.Fetches, 3, nil); err != nil {
+					return err
+				}
+			}
+			fetches, err := operationFetches(next.kit, 1, meta.OperationFound)
 			if err != nil {
 				return err
 			}
-			if err := begun(reply.Fetches, 3, nil); err != nil {
-				return err
-			}
+			return begun(fetches, 3, func(g base.GroupID) int64 { return 3 * c.Shards[g-1].Report.FullBytes })
+		})
+		g.lift()
+		next.restored(c.URI)
+		reply, err := next.Node(0).Init(next.ctx(), next.restoreSpec(c.URI))
+		if err != nil || len(reply.Fetches) != 0 {
+			t.Errorf("%v, %+v", err, reply)
 		}
-		fetches, err := operationFetches(next.kit, 1, meta.OperationFound)
-		if err != nil {
-			return err
+		if fetched, due := sum(t, regs[0], "keelstate_fetched_bytes_total", "store"), sum(t, regs[0], "keelstate_fetch_due_bytes", ""); fetched == 0 || due != 0 {
+			t.Errorf("%v bytes came, %v are due", fetched, due)
 		}
-		return begun(fetches, 3, func(g base.GroupID) int64 { return 3 * c.Shards[g-1].Report.FullBytes })
 	})
-	g.lift()
-	next.restored(c.URI)
-	reply, err := next.Node(0).Init(next.ctx(), next.restoreSpec(c.URI))
-	if err != nil || len(reply.Fetches) != 0 {
-		t.Errorf("%v, %+v", err, reply)
-	}
-	if fetched, due := sum(t, regs[0], "keelstate_fetched_bytes_total", "store"), sum(t, regs[0], "keelstate_fetch_due_bytes", ""); fetched == 0 || due != 0 {
-		t.Errorf("%v bytes came, %v are due", fetched, due)
-	}
 }

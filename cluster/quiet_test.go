@@ -18,7 +18,7 @@ import (
 func TestUnreadableLogIsNoPanic(t *testing.T) {
 	t.Parallel()
 	for _, leads := range []bool{false, true} {
-		t.Run(fmt.Sprintf("leader=%v", leads), func(t *testing.T) {
+		simulatedRun(t, fmt.Sprintf("leader=%v", leads), func(t *testing.T) {
 			var broken [3]atomic.Bool
 			k := newKit(t, testcluster.Options{Configure: func(i int, o *cluster.Options) {
 				o.Log.CacheBytes = -1

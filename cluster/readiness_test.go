@@ -52,41 +52,43 @@ func TestReadinessHoldsThroughSplitsMergesAndMoves(t *testing.T) {
 }
 
 func TestReadinessWaitsOnlySoLongForANewShard(t *testing.T) {
-	t.Parallel()
-	m := &members{kit: newKit(t, testcluster.Options{Configure: func(_ int, o *cluster.Options) { o.ElectionTimeout = 500 * time.Millisecond }})}
-	slow := m.Node(m.follower())
-	release := slow.HoldOpenings()
-	m.begin(splitFirstShard)
-	m.awaitStatus("is not started yet")
-	m.Leader(2)
-	if ready, why := slow.Ready(); !ready {
-		t.Fatalf("not ready while the new shard starts: %s", why)
-	}
-	slow.AgeSplit(2)
-	m.Eventually("the node with the stuck shard is not ready", func() error {
-		if ready, _ := slow.Ready(); ready {
-			return errors.New("ready")
+	simulated(t, func(t *testing.T) {
+		m := &members{kit: newKit(t, testcluster.Options{Configure: func(_ int, o *cluster.Options) { o.ElectionTimeout = 500 * time.Millisecond }})}
+		slow := m.Node(m.follower())
+		release := slow.HoldOpenings()
+		m.begin(splitFirstShard)
+		m.awaitStatus("is not started yet")
+		m.Leader(2)
+		if ready, why := slow.Ready(); !ready {
+			t.Fatalf("not ready while the new shard starts: %s", why)
 		}
-		return nil
+		slow.AgeSplit(2)
+		m.Eventually("the node with the stuck shard is not ready", func() error {
+			if ready, _ := slow.Ready(); ready {
+				return errors.New("ready")
+			}
+			return nil
+		})
+		release()
+		m.awaitStatus("")
 	})
-	release()
-	m.awaitStatus("")
 }
 
 func TestReadinessAfterARestartIncludesAMissedSplit(t *testing.T) {
-	t.Parallel()
-	m := &members{kit: newKit(t, testcluster.Options{})}
-	m.Stop(2)
-	m.awaitOperation(m.begin(splitFirstShard), meta.PhaseDone, "")
-	m.Start(2)
-	m.Eventually("the node is ready with both shards", func() error {
-		groups := len(m.groupsOn(2))
-		if ready, why := m.Node(2).Ready(); !ready || groups != 3 {
-			return fmt.Errorf("%d groups: %s", groups, why)
+	simulated(t, func(t *testing.T) {
+		m := &members{kit: newKit(t, testcluster.Options{})}
+		m.Stop(2)
+		m.awaitOperation(m.begin(splitFirstShard), meta.PhaseDone, "")
+		m.Start(2)
+		m.Eventually("the node is ready with both shards", func() error {
+			groups := len(m.groupsOn(2))
+			if ready, why := m.Node(2).Ready(); !ready || groups != 3 {
+				return fmt.Errorf("%d groups: %s", groups, why)
+			}
+			return nil
+		})
+		if child := m.groupsOn(2)[2]; !child.Ready {
+			t.Errorf("the node is ready before the new shard: %+v", child)
 		}
-		return nil
 	})
-	if child := m.groupsOn(2)[2]; !child.Ready {
-		t.Errorf("the node is ready before the new shard: %+v", child)
-	}
 }

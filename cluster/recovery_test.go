@@ -192,7 +192,7 @@ func TestReplicaWhoseDirectoriesDoNotFitIsRebuilt(t *testing.T) {
 func TestDelayedSystemSnapshotTakesNothingBack(t *testing.T) {
 	t.Parallel()
 	for _, compact := range []bool{false, true} {
-		t.Run(fmt.Sprintf("compacted %v", compact), func(t *testing.T) {
+		simulatedRun(t, fmt.Sprintf("compacted %v", compact), func(t *testing.T) {
 			// No other leader while the snapshot is kept, also on a slow machine: one
 			// of an older term is refused.
 			k := newKit(t, testcluster.Options{Configure: func(_ int, o *cluster.Options) { o.ElectionTimeout = time.Second }})
@@ -278,24 +278,25 @@ func (k *kit) healthy(rebuilt int) error {
 
 // The data of another node is refused by name, before anything is served.
 func TestDirectoryOfAnotherNodeIsRefused(t *testing.T) {
-	t.Parallel()
-	k := newKit(t, testcluster.Options{})
-	k.mustWrite(k.put("a", "1"))
-	f := k.follower()
-	other := (f + 1) % 3
-	k.Stop(f)
-	k.Stop(other)
-	replace(t, filepath.Join(k.Dir(f), "raftlog"), filepath.Join(k.Dir(other), "raftlog"))
-	err := k.TryStart(f)
-	if err == nil || !strings.Contains(err.Error(), "not this node's raft log") {
-		t.Fatalf("starting on another node's raft log: %v", err)
-	}
-	replace(t, k.Dir(f), k.Dir(other))
-	err = k.TryStart(f)
-	if err == nil || !strings.Contains(err.Error(), "belongs to node") {
-		t.Fatalf("starting on another node's directory: %v", err)
-	}
-	k.Start(other)
+	simulated(t, func(t *testing.T) {
+		k := newKit(t, testcluster.Options{})
+		k.mustWrite(k.put("a", "1"))
+		f := k.follower()
+		other := (f + 1) % 3
+		k.Stop(f)
+		k.Stop(other)
+		replace(t, filepath.Join(k.Dir(f), "raftlog"), filepath.Join(k.Dir(other), "raftlog"))
+		err := k.TryStart(f)
+		if err == nil || !strings.Contains(err.Error(), "not this node's raft log") {
+			t.Fatalf("starting on another node's raft log: %v", err)
+		}
+		replace(t, k.Dir(f), k.Dir(other))
+		err = k.TryStart(f)
+		if err == nil || !strings.Contains(err.Error(), "belongs to node") {
+			t.Fatalf("starting on another node's directory: %v", err)
+		}
+		k.Start(other)
+	})
 }
 
 // level says whether a node's replica has applied what the leader has.

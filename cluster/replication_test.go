@@ -69,78 +69,83 @@ func TestSingleNodeBecomesFaultTolerantAndShrinksAgain(t *testing.T) {
 }
 
 func TestDiskIsReplacedInAClusterOfTwo(t *testing.T) {
-	t.Parallel()
-	m := &members{newKit(t, testcluster.Options{Nodes: 2, Configure: func(_ int, o *cluster.Options) { o.Rescale.RepairAfter = time.Hour }}), 1}
-	m.mustWrite(m.add("k", 1))
-	drain := nodeChange(meta.OperationDrain, 0)
-	m.refuses(drain, "node drain n1 --reduce")
-	m.refuses(nodeChange(meta.OperationReplace, 0), "node drain n1 --reduce")
-	drain.Reduce = true
-	m.awaitOperation(m.begin(drain), meta.PhaseDone, "")
-	m.Stop(0)
-	m.mustWrite(m.add("k", 1))
-	m.emptyDisk(0)
-	m.change(meta.OperationReplace, 0)
-	m.change(meta.OperationUndrain, 0)
-	m.awaitReplicas(2) // by the automatic repair
-	m.awaitStatus("")
-	m.checkHashes()
-	m.wantSum(2)
+	simulated(t, func(t *testing.T) {
+		m := &members{newKit(t, testcluster.Options{Nodes: 2, Configure: func(_ int, o *cluster.Options) { o.Rescale.RepairAfter = time.Hour }}), 1}
+		m.mustWrite(m.add("k", 1))
+		drain := nodeChange(meta.OperationDrain, 0)
+		m.refuses(drain, "node drain n1 --reduce")
+		m.refuses(nodeChange(meta.OperationReplace, 0), "node drain n1 --reduce")
+		drain.Reduce = true
+		m.awaitOperation(m.begin(drain), meta.PhaseDone, "")
+		m.Stop(0)
+		m.mustWrite(m.add("k", 1))
+		m.emptyDisk(0)
+		m.change(meta.OperationReplace, 0)
+		m.change(meta.OperationUndrain, 0)
+		m.awaitReplicas(2) // by the automatic repair
+		m.awaitStatus("")
+		m.checkHashes()
+		m.wantSum(2)
+	})
 }
 
 func TestDeadDiskAtReplicationTwoNamesTheRecovery(t *testing.T) {
-	t.Parallel()
-	m := &members{newKit(t, testcluster.Options{Replication: 2}), 2}
-	m.awaitStatus("")
-	m.emptyDisk(0)
-	m.refuses(nodeChange(meta.OperationReplace, 0), "keelctl cluster recover --lost n1 --dry-run")
+	simulated(t, func(t *testing.T) {
+		m := &members{newKit(t, testcluster.Options{Replication: 2}), 2}
+		m.awaitStatus("")
+		m.emptyDisk(0)
+		m.refuses(nodeChange(meta.OperationReplace, 0), "keelctl cluster recover --lost n1 --dry-run")
+	})
 }
 
 func TestReplicationNeedsClusterVersion4(t *testing.T) {
-	t.Parallel()
-	m := &members{newKit(t, testcluster.Options{Nodes: 2, Configure: func(_ int, o *cluster.Options) { o.MaxClusterVersion = meta.VersionRescale }}), 0}
-	m.refuses(setReplication(1), "finalize")
-	m.refuses(cluster.RescaleRequest{Kind: meta.OperationDrain, Node: "n2", Reduce: true}, "finalize")
+	simulated(t, func(t *testing.T) {
+		m := &members{newKit(t, testcluster.Options{Nodes: 2, Configure: func(_ int, o *cluster.Options) { o.MaxClusterVersion = meta.VersionRescale }}), 0}
+		m.refuses(setReplication(1), "finalize")
+		m.refuses(cluster.RescaleRequest{Kind: meta.OperationDrain, Node: "n2", Reduce: true}, "finalize")
+	})
 }
 
 func TestFourthNodeInAUsedZoneLeavesTheZoneDispensable(t *testing.T) {
-	t.Parallel()
-	m := &members{newKit(t, testcluster.Options{Zones: []string{"a", "b", "c"}}), 1}
-	m.change(meta.OperationAdd, m.Add("a"))
-	m.awaitStatus("")
-	m.Stop(0)
-	m.Stop(3)
-	m.declare()
-	m.mustWrite(m.add("k", 1))
+	simulated(t, func(t *testing.T) {
+		m := &members{newKit(t, testcluster.Options{Zones: []string{"a", "b", "c"}}), 1}
+		m.change(meta.OperationAdd, m.Add("a"))
+		m.awaitStatus("")
+		m.Stop(0)
+		m.Stop(3)
+		m.declare()
+		m.mustWrite(m.add("k", 1))
+	})
 }
 
 func TestRepairContinuesBesideAShardWithoutAQuorum(t *testing.T) {
-	t.Parallel()
-	m := &members{newKit(t, testcluster.Options{Nodes: 5, Shards: 5, Configure: func(_ int, o *cluster.Options) { o.Rescale.RepairAfter = time.Second }}), 0}
-	m.awaitStatus("")
-	before, err := m.Node(0).Topology(m.ctx(), 0)
-	m.noError(err)
-	lost := func(sh cluster.ShardInfo) (n int) {
-		for _, r := range sh.Replicas {
-			if r.Node == before.Shards[0].Replicas[0].Node || r.Node == before.Shards[0].Replicas[1].Node {
-				n++
-			}
-		}
-		return n
-	}
-	for i := range 5 {
-		if lost(cluster.ShardInfo{Replicas: []cluster.ReplicaInfo{{Node: testcluster.ID(i)}}}) > 0 {
-			m.Stop(i)
-		}
-	}
-	m.Eventually("the shards with a quorum have left the lost nodes", func() error {
-		now, err := m.Node(m.Running()[0]).Topology(m.ctx(), 0)
+	simulated(t, func(t *testing.T) {
+		m := &members{newKit(t, testcluster.Options{Nodes: 5, Shards: 5, Configure: func(_ int, o *cluster.Options) { o.Rescale.RepairAfter = time.Second }}), 0}
+		m.awaitStatus("")
+		before, err := m.Node(0).Topology(m.ctx(), 0)
 		m.noError(err)
-		for i, sh := range now.Shards {
-			if lost(before.Shards[i]) == 1 && lost(sh) > 0 {
-				return fmt.Errorf("%+v", sh)
+		lost := func(sh cluster.ShardInfo) (n int) {
+			for _, r := range sh.Replicas {
+				if r.Node == before.Shards[0].Replicas[0].Node || r.Node == before.Shards[0].Replicas[1].Node {
+					n++
+				}
+			}
+			return n
+		}
+		for i := range 5 {
+			if lost(cluster.ShardInfo{Replicas: []cluster.ReplicaInfo{{Node: testcluster.ID(i)}}}) > 0 {
+				m.Stop(i)
 			}
 		}
-		return nil
+		m.Eventually("the shards with a quorum have left the lost nodes", func() error {
+			now, err := m.Node(m.Running()[0]).Topology(m.ctx(), 0)
+			m.noError(err)
+			for i, sh := range now.Shards {
+				if lost(before.Shards[i]) == 1 && lost(sh) > 0 {
+					return fmt.Errorf("%+v", sh)
+				}
+			}
+			return nil
+		})
 	})
 }

@@ -307,7 +307,7 @@ func TestRollbackGoesOnThroughChanges(t *testing.T) {
 	phases := []string{meta.PhaseRollbackPrepare, meta.PhaseRollbackFence, meta.PhaseRollbackSwap, meta.PhaseRollbackOpen}
 	for _, what := range []string{"transfer", "restart"} {
 		for _, phase := range phases {
-			t.Run(what+"-in-"+phase, func(t *testing.T) {
+			simulatedRun(t, what+"-in-"+phase, func(t *testing.T) {
 				k := newRollingKit(t, testcluster.Options{Engine: "mem"})
 				k.more()
 				n := k.checkpoint()
@@ -346,192 +346,196 @@ func TestRollbackGoesOnThroughChanges(t *testing.T) {
 // While the object store is away the preparation waits, and says for what; it can
 // be given up, which leaves nothing, or goes on.
 func TestRollbackWaitsForTheObjectStore(t *testing.T) {
-	t.Parallel()
-	k := newRollingKit(t, testcluster.Options{Engine: "mem"})
-	k.more()
-	n := k.checkpoint()
-	k.more()
-	now := k.contents(k.keys)
-	for _, abort := range []bool{true, false} {
-		k.faults(func(op fault.Op, _ string) fault.Fault {
-			return fault.Fault{Err: fmt.Errorf("the store is away: %w", base.ErrObjectStore)}
-		})
-		was, waited := k.top.Incarnation, false
-		info, err := k.back(0, n, func(i *cluster.RollbackInfo) {
-			if waited || len(i.Shards) == 0 || !strings.Contains(i.Shards[0].Problem, "the store is away") {
-				return
+	simulated(t, func(t *testing.T) {
+		k := newRollingKit(t, testcluster.Options{Engine: "mem"})
+		k.more()
+		n := k.checkpoint()
+		k.more()
+		now := k.contents(k.keys)
+		for _, abort := range []bool{true, false} {
+			k.faults(func(op fault.Op, _ string) fault.Fault {
+				return fault.Fault{Err: fmt.Errorf("the store is away: %w", base.ErrObjectStore)}
+			})
+			was, waited := k.top.Incarnation, false
+			info, err := k.back(0, n, func(i *cluster.RollbackInfo) {
+				if waited || len(i.Shards) == 0 || !strings.Contains(i.Shards[0].Problem, "the store is away") {
+					return
+				}
+				waited = true
+				if i.Phase != meta.PhaseRollbackPrepare {
+					t.Errorf("in the phase %s", i.Phase)
+				}
+				if err := k.Node(1).DeleteCheckpoint(k.ctx(), n); !errors.Is(err, base.ErrConflict) {
+					t.Errorf("deleting the checkpoint: %v", err)
+				}
+				if _, err := k.create(1); !errors.Is(err, base.ErrConflict) {
+					t.Errorf("a checkpoint beside it: %v", err)
+				}
+				if st, err := k.Node(1).Status(k.ctx()); err != nil || !strings.Contains(fmt.Sprint(st.Problems), "rolling the cluster back to checkpoint") || !strings.Contains(fmt.Sprint(st.Problems), "the store is away") {
+					t.Errorf("the status is %v, %+v", err, st.Problems)
+				}
+				if !abort {
+					k.faults(func(fault.Op, string) fault.Fault { return fault.Fault{} })
+					return
+				}
+				if got, err := k.Node(1).AbortRollback(k.ctx()); err != nil || !got.Failed() {
+					t.Errorf("giving it up: %v, %+v", err, got)
+				}
+			})
+			if err != nil || !waited {
+				t.Fatalf("%v, waited: %t", err, waited)
 			}
-			waited = true
-			if i.Phase != meta.PhaseRollbackPrepare {
-				t.Errorf("in the phase %s", i.Phase)
+			if abort {
+				if !info.Failed() || !strings.Contains(info.Error, "given up") {
+					t.Errorf("%+v", info)
+				}
+				if got := k.contents(k.keys); !slices.Equal(got, now) {
+					t.Errorf("after it was given up\n%q\nwant\n%q", got, now)
+				}
+				k.nothingLeft()
+				if _, err := k.Node(0).AbortRollback(k.ctx()); !errors.Is(err, base.ErrNotFound) {
+					t.Errorf("giving up nothing: %v", err)
+				}
+				continue
 			}
-			if err := k.Node(1).DeleteCheckpoint(k.ctx(), n); !errors.Is(err, base.ErrConflict) {
-				t.Errorf("deleting the checkpoint: %v", err)
+			if info.Phase != meta.PhaseDone {
+				t.Fatalf("%+v", info)
 			}
-			if _, err := k.create(1); !errors.Is(err, base.ErrConflict) {
-				t.Errorf("a checkpoint beside it: %v", err)
-			}
-			if st, err := k.Node(1).Status(k.ctx()); err != nil || !strings.Contains(fmt.Sprint(st.Problems), "rolling the cluster back to checkpoint") || !strings.Contains(fmt.Sprint(st.Problems), "the store is away") {
-				t.Errorf("the status is %v, %+v", err, st.Problems)
-			}
-			if !abort {
-				k.faults(func(fault.Op, string) fault.Fault { return fault.Fault{} })
-				return
-			}
-			if got, err := k.Node(1).AbortRollback(k.ctx()); err != nil || !got.Failed() {
-				t.Errorf("giving it up: %v, %+v", err, got)
-			}
-		})
-		if err != nil || !waited {
-			t.Fatalf("%v, waited: %t", err, waited)
+			k.renew(was)
+			k.holds(n)
 		}
-		if abort {
-			if !info.Failed() || !strings.Contains(info.Error, "given up") {
-				t.Errorf("%+v", info)
-			}
-			if got := k.contents(k.keys); !slices.Equal(got, now) {
-				t.Errorf("after it was given up\n%q\nwant\n%q", got, now)
-			}
-			k.nothingLeft()
-			if _, err := k.Node(0).AbortRollback(k.ctx()); !errors.Is(err, base.ErrNotFound) {
-				t.Errorf("giving up nothing: %v", err)
-			}
-			continue
-		}
-		if info.Phase != meta.PhaseDone {
-			t.Fatalf("%+v", info)
-		}
-		k.renew(was)
-		k.holds(n)
-	}
+	})
 }
 
 // A checkpoint that is damaged is refused by the name of the object, before
 // anything has changed.
 func TestRollbackToADamagedCheckpoint(t *testing.T) {
-	t.Parallel()
-	k := newRollingKit(t, testcluster.Options{Engine: "mem"})
-	k.more()
-	n := k.checkpoint()
-	k.more()
-	now := k.contents(k.keys)
-	var key string
-	for o, err := range k.objects.List(t.Context(), "", "") {
-		if err != nil {
-			t.Fatal(err)
-		}
-		if !strings.Contains(o.Key, "checkpoints/") && o.Size > 100 {
-			key = o.Key
-		}
-	}
-	for _, name := range []string{"damaged", "missing"} {
-		k.faults(func(op fault.Op, of string) fault.Fault {
-			if of != key || op != fault.OpGet {
-				return fault.Fault{}
+	simulated(t, func(t *testing.T) {
+		k := newRollingKit(t, testcluster.Options{Engine: "mem"})
+		k.more()
+		n := k.checkpoint()
+		k.more()
+		now := k.contents(k.keys)
+		var key string
+		for o, err := range k.objects.List(t.Context(), "", "") {
+			if err != nil {
+				t.Fatal(err)
 			}
-			if name == "missing" {
-				return fault.Fault{Err: fmt.Errorf("object %s: %w", key, base.ErrNotFound)}
+			if !strings.Contains(o.Key, "checkpoints/") && o.Size > 100 {
+				key = o.Key
 			}
-			return fault.Fault{Body: fault.Body{Kind: fault.BodyFlip, At: 30}}
-		})
-		info, err := k.back(0, n, nil)
-		if err != nil || !info.Failed() || !strings.Contains(info.Error, "shard") {
-			t.Fatalf("%s: %v, %+v", name, err, info)
 		}
-		t.Log(info.Error)
-		k.nothingLeft()
-		if got := k.contents(k.keys); !slices.Equal(got, now) {
-			t.Errorf("%s: after it failed\n%q\nwant\n%q", name, got, now)
+		for _, name := range []string{"damaged", "missing"} {
+			k.faults(func(op fault.Op, of string) fault.Fault {
+				if of != key || op != fault.OpGet {
+					return fault.Fault{}
+				}
+				if name == "missing" {
+					return fault.Fault{Err: fmt.Errorf("object %s: %w", key, base.ErrNotFound)}
+				}
+				return fault.Fault{Body: fault.Body{Kind: fault.BodyFlip, At: 30}}
+			})
+			info, err := k.back(0, n, nil)
+			if err != nil || !info.Failed() || !strings.Contains(info.Error, "shard") {
+				t.Fatalf("%s: %v, %+v", name, err, info)
+			}
+			t.Log(info.Error)
+			k.nothingLeft()
+			if got := k.contents(k.keys); !slices.Equal(got, now) {
+				t.Errorf("%s: after it failed\n%q\nwant\n%q", name, got, now)
+			}
 		}
-	}
-	k.faults(func(fault.Op, string) fault.Fault { return fault.Fault{} })
-	k.mustBack(n)
+		k.faults(func(fault.Op, string) fault.Fault { return fault.Fault{} })
+		k.mustBack(n)
+	})
 }
 
 func TestRollbackIsPlannedAndRefused(t *testing.T) {
-	t.Parallel()
-	k := newRollingKit(t, testcluster.Options{Engine: "mem"})
-	k.more()
-	n := k.checkpoint()
-	plan, err := k.Node(1).PlanRollback(k.ctx(), n)
-	if err != nil || plan.Checkpoint != n || plan.Incarnation != k.top.Incarnation+1 || len(plan.Shards) != 2 || plan.Shards[0].Bytes <= 0 ||
-		len(plan.Shards[0].Replicas) != 3 || plan.Shards[0].Leader == "" {
-		t.Errorf("%v, %+v", err, plan)
-	}
-	if _, err := k.Node(0).PlanRollback(k.ctx(), 99); !errors.Is(err, base.ErrNotFound) {
-		t.Error(err)
-	}
-	if _, err := k.back(0, 99, nil); !errors.Is(err, base.ErrNotFound) {
-		t.Error(err)
-	}
-	info, err := k.Node(0).Checkpoint(k.ctx(), n)
-	if err != nil {
-		t.Fatal(err)
-	}
-	metadata, manifest, object := k.parts(info)
-	for _, key := range []string{metadata, manifest, object} {
-		back := k.replace(key, func([]byte) []byte { return nil })
-		if _, err := k.Node(0).PlanRollback(k.ctx(), n); !errors.Is(err, base.ErrCorrupt) || !strings.Contains(err.Error(), key) {
-			t.Errorf("without %s: %v", key, err)
+	simulated(t, func(t *testing.T) {
+		k := newRollingKit(t, testcluster.Options{Engine: "mem"})
+		k.more()
+		n := k.checkpoint()
+		plan, err := k.Node(1).PlanRollback(k.ctx(), n)
+		if err != nil || plan.Checkpoint != n || plan.Incarnation != k.top.Incarnation+1 || len(plan.Shards) != 2 || plan.Shards[0].Bytes <= 0 ||
+			len(plan.Shards[0].Replicas) != 3 || plan.Shards[0].Leader == "" {
+			t.Errorf("%v, %+v", err, plan)
 		}
-		back()
-	}
-	if left := k.left(0); len(left) > 0 {
-		t.Errorf("a plan left %q", left)
-	}
-	if _, err := os.Stat(k.Dir(0)); err != nil {
-		t.Fatal(err)
-	}
+		if _, err := k.Node(0).PlanRollback(k.ctx(), 99); !errors.Is(err, base.ErrNotFound) {
+			t.Error(err)
+		}
+		if _, err := k.back(0, 99, nil); !errors.Is(err, base.ErrNotFound) {
+			t.Error(err)
+		}
+		info, err := k.Node(0).Checkpoint(k.ctx(), n)
+		if err != nil {
+			t.Fatal(err)
+		}
+		metadata, manifest, object := k.parts(info)
+		for _, key := range []string{metadata, manifest, object} {
+			back := k.replace(key, func([]byte) []byte { return nil })
+			if _, err := k.Node(0).PlanRollback(k.ctx(), n); !errors.Is(err, base.ErrCorrupt) || !strings.Contains(err.Error(), key) {
+				t.Errorf("without %s: %v", key, err)
+			}
+			back()
+		}
+		if left := k.left(0); len(left) > 0 {
+			t.Errorf("a plan left %q", left)
+		}
+		if _, err := os.Stat(k.Dir(0)); err != nil {
+			t.Fatal(err)
+		}
+	})
 }
 
 // A node that cannot reach the object store is not prepared: the others do it, also
 // if it leads when the shards are to go back, and it is rebuilt from them.
 func TestRollbackIsLeftToWhoIsPrepared(t *testing.T) {
-	t.Parallel()
-	var away atomic.Bool
-	k := newRollingKit(t, testcluster.Options{Engine: "mem", Configure: func(i int, o *cluster.Options) {
-		if i == 2 {
-			o.Objects = fault.Wrap(o.Objects, func(fault.Op, string) fault.Fault {
-				if away.Load() {
-					return fault.Fault{Err: fault.Trouble("away")}
-				}
-				return fault.Fault{}
-			})
-		}
-	}})
-	k.more()
-	n := k.checkpoint()
-	k.more()
-	away.Store(true)
-	was, handed := k.top.Incarnation, 0
-	info, err := k.back(0, n, func(i *cluster.RollbackInfo) {
-		if i.Phase != meta.PhaseRollbackFence || handed > 0 {
-			return
-		}
-		for _, s := range k.top.Shards {
-			if _, err := k.Node(0).TransferLeader(k.ctx(), s.ID, testcluster.ID(2)); err == nil {
-				handed++
-			} else {
-				t.Log(err)
+	simulated(t, func(t *testing.T) {
+		var away atomic.Bool
+		k := newRollingKit(t, testcluster.Options{Engine: "mem", Configure: func(i int, o *cluster.Options) {
+			if i == 2 {
+				o.Objects = fault.Wrap(o.Objects, func(fault.Op, string) fault.Fault {
+					if away.Load() {
+						return fault.Fault{Err: fault.Trouble("away")}
+					}
+					return fault.Fault{}
+				})
 			}
+		}})
+		k.more()
+		n := k.checkpoint()
+		k.more()
+		away.Store(true)
+		was, handed := k.top.Incarnation, 0
+		info, err := k.back(0, n, func(i *cluster.RollbackInfo) {
+			if i.Phase != meta.PhaseRollbackFence || handed > 0 {
+				return
+			}
+			for _, s := range k.top.Shards {
+				if _, err := k.Node(0).TransferLeader(k.ctx(), s.ID, testcluster.ID(2)); err == nil {
+					handed++
+				} else {
+					t.Log(err)
+				}
+			}
+		})
+		if err != nil || info.Phase != meta.PhaseDone {
+			t.Fatalf("%v, %+v", err, info)
 		}
-	})
-	if err != nil || info.Phase != meta.PhaseDone {
-		t.Fatalf("%v, %+v", err, info)
-	}
-	if handed == 0 {
-		t.Error("nobody was handed the office")
-	}
-	k.renew(was)
-	k.WaitReady()
-	k.holds(n)
-	k.more()
-	k.agree()
-	k.Eventually("the third node is rebuilt", func() error {
-		if k.generation(2) < 2 {
-			return fmt.Errorf("generation %d", k.generation(2))
+		if handed == 0 {
+			t.Error("nobody was handed the office")
 		}
-		return nil
+		k.renew(was)
+		k.WaitReady()
+		k.holds(n)
+		k.more()
+		k.agree()
+		k.Eventually("the third node is rebuilt", func() error {
+			if k.generation(2) < 2 {
+				return fmt.Errorf("generation %d", k.generation(2))
+			}
+			return nil
+		})
 	})
 }
 

@@ -33,53 +33,54 @@ func (d *fullDriver) Open(dir string) (engine.Store, error) {
 // A disk that is full when the shards are to go back holds the rollback up and ends
 // no node: once there is room again it goes on by itself (B17).
 func TestB17RollbackWaitsForRoom(t *testing.T) {
-	t.Parallel()
-	var driver *fullDriver
-	k := newRollingKit(t, testcluster.Options{Engine: "mem", Configure: func(i int, o *cluster.Options) {
-		if driver == nil {
-			driver = &fullDriver{Driver: o.Driver}
-		}
-		o.Driver = driver
-	}})
-	k.more()
-	n := k.checkpoint()
-	k.more()
-	was := k.top.Incarnation
-	done := make(chan error, 1)
-	go func() {
-		info, err := k.back(0, n, func(i *cluster.RollbackInfo) {
-			if i.Phase == meta.PhaseRollbackFence {
-				driver.full.Store(true)
+	simulated(t, func(t *testing.T) {
+		var driver *fullDriver
+		k := newRollingKit(t, testcluster.Options{Engine: "mem", Configure: func(i int, o *cluster.Options) {
+			if driver == nil {
+				driver = &fullDriver{Driver: o.Driver}
 			}
+			o.Driver = driver
+		}})
+		k.more()
+		n := k.checkpoint()
+		k.more()
+		was := k.top.Incarnation
+		done := make(chan error, 1)
+		go func() {
+			info, err := k.back(0, n, func(i *cluster.RollbackInfo) {
+				if i.Phase == meta.PhaseRollbackFence {
+					driver.full.Store(true)
+				}
+			})
+			if err == nil && info.Phase != meta.PhaseDone {
+				err = errors.New(info.Phase + ": " + info.Error)
+			}
+			done <- err
+		}()
+		k.Eventually("the disks are found full", func() error {
+			if refused := driver.refused.Load(); refused < 6 {
+				return fmt.Errorf("%d times", refused)
+			}
+			return nil
 		})
-		if err == nil && info.Phase != meta.PhaseDone {
-			err = errors.New(info.Phase + ": " + info.Error)
+		select {
+		case err := <-done:
+			t.Fatalf("it ended on full disks: %v", err)
+		default:
 		}
-		done <- err
-	}()
-	k.Eventually("the disks are found full", func() error {
-		if refused := driver.refused.Load(); refused < 6 {
-			return fmt.Errorf("%d times", refused)
+		driver.full.Store(false)
+		if err := <-done; err != nil {
+			t.Fatal(err)
 		}
-		return nil
+		k.renew(was)
+		k.WaitReady()
+		k.holds(n)
+		k.more()
+		k.agree()
+		for i := range 3 {
+			if g := k.generation(i); g != 1 {
+				t.Errorf("node %d was given up for damaged: generation %d", i, g)
+			}
+		}
 	})
-	select {
-	case err := <-done:
-		t.Fatalf("it ended on full disks: %v", err)
-	default:
-	}
-	driver.full.Store(false)
-	if err := <-done; err != nil {
-		t.Fatal(err)
-	}
-	k.renew(was)
-	k.WaitReady()
-	k.holds(n)
-	k.more()
-	k.agree()
-	for i := range 3 {
-		if g := k.generation(i); g != 1 {
-			t.Errorf("node %d was given up for damaged: generation %d", i, g)
-		}
-	}
 }

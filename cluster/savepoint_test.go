@@ -42,7 +42,7 @@ func (k *checkpointKit) below(folder string) []string {
 // Retention does not count it, and only the user deletes it (B49, B52).
 func TestSavepointIsRestoredFromACopyOfItsFolder(t *testing.T) {
 	t.Parallel()
-	eachEngine(t, func(t *testing.T, engine string) {
+	eachEngineInRealTime(t, func(t *testing.T, engine string) {
 		k := newCheckpointKit(t, testcluster.Options{Nodes: 1, Engine: engine, Shards: 2, KeyGroups: 12, Configure: func(i int, o *cluster.Options) {
 			calm(i, o)
 			o.CheckpointRetain, o.OrphanGrace = 1, time.Nanosecond

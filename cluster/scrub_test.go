@@ -246,62 +246,64 @@ func TestScrubBesideWritesIsNoFalseAlarm(t *testing.T) {
 }
 
 func TestReplicasScrubThemselves(t *testing.T) {
-	t.Parallel()
-	k := newKit(t, testcluster.Options{Configure: func(_ int, o *cluster.Options) {
-		o.ScrubInterval, o.ScrubBytesPerSecond = 300*time.Millisecond, 1<<30
-	}})
-	onDisk(k)
-	victim := k.follower()
-	path, size := largest(t, k.Dir(victim), replicaFiles["mem"].store)
-	flip(t, path, size/2)
-	k.Eventually("the replica is rebuilt", func() error {
-		if k.generation(victim) < 2 {
-			return errors.New("it is still the first one")
-		}
-		return k.votes(victim)
+	simulated(t, func(t *testing.T) {
+		k := newKit(t, testcluster.Options{Configure: func(_ int, o *cluster.Options) {
+			o.ScrubInterval, o.ScrubBytesPerSecond = 300*time.Millisecond, 1<<30
+		}})
+		onDisk(k)
+		victim := k.follower()
+		path, size := largest(t, k.Dir(victim), replicaFiles["mem"].store)
+		flip(t, path, size/2)
+		k.Eventually("the replica is rebuilt", func() error {
+			if k.generation(victim) < 2 {
+				return errors.New("it is still the first one")
+			}
+			return k.votes(victim)
+		})
+		k.checkHashes()
 	})
-	k.checkHashes()
 }
 
 // A damaged replica that the shard needs for its quorum goes on, and is given up
 // when the others are a quorum by themselves.
 func TestScrubTakesNoQuorum(t *testing.T) {
-	t.Parallel()
-	k := newKit(t, testcluster.Options{})
-	onDisk(k)
-	down := k.follower()
-	k.Stop(down)
-	k.Eventually("two nodes serve", func() error {
-		if l := k.Leader(1); l == down {
-			return errors.New("no leader yet")
+	simulated(t, func(t *testing.T) {
+		k := newKit(t, testcluster.Options{})
+		onDisk(k)
+		down := k.follower()
+		k.Stop(down)
+		k.Eventually("two nodes serve", func() error {
+			if l := k.Leader(1); l == down {
+				return errors.New("no leader yet")
+			}
+			return nil
+		})
+		victim := 3 - down - k.Leader(1)
+		path, at := largest(t, k.Dir(victim), replicaFiles["mem"].store)
+		flip(t, path, at/2)
+		found := 0
+		for _, r := range k.scrub(victim) {
+			found += len(r.Findings)
 		}
-		return nil
-	})
-	victim := 3 - down - k.Leader(1)
-	path, at := largest(t, k.Dir(victim), replicaFiles["mem"].store)
-	flip(t, path, at/2)
-	found := 0
-	for _, r := range k.scrub(victim) {
-		found += len(r.Findings)
-	}
-	if found != 1 {
-		t.Errorf("%d findings", found)
-	}
-	k.mustWrite(k.add("s", 1)) // which takes both
-	if k.generation(victim) != 1 {
-		t.Error("the shard lost a replica that it needed")
-	}
-	k.Start(down)
-	k.Eventually("the replica is rebuilt", func() error {
-		if k.generation(victim) < 2 {
-			return errors.New("it is still the first one")
+		if found != 1 {
+			t.Errorf("%d findings", found)
 		}
-		return k.votes(victim)
+		k.mustWrite(k.add("s", 1)) // which takes both
+		if k.generation(victim) != 1 {
+			t.Error("the shard lost a replica that it needed")
+		}
+		k.Start(down)
+		k.Eventually("the replica is rebuilt", func() error {
+			if k.generation(victim) < 2 {
+				return errors.New("it is still the first one")
+			}
+			return k.votes(victim)
+		})
+		k.checkHashes()
+		if got := k.sum("s"); got != 201 {
+			t.Errorf("sum %d, want 201", got)
+		}
 	})
-	k.checkHashes()
-	if got := k.sum("s"); got != 201 {
-		t.Errorf("sum %d, want 201", got)
-	}
 }
 
 // A damaged leader that is needed for the quorum leaves its office to a replica that

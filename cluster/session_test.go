@@ -142,37 +142,38 @@ func TestPipelinedSessionUnderLeaderTransfers(t *testing.T) {
 // W3: a request whose predecessor was lost is refused, not applied, until that
 // one came.
 func TestRequestBehindALostOneIsRefusedByOrder(t *testing.T) {
-	t.Parallel()
-	k := newKit(t, testcluster.Options{})
-	k.mustWrite(k.appendTo("l", "1"))
-	third := k.request(3, k.appendTo("l", "3"))
-	third.Floor = 2
-	for range 3 {
-		if res := k.submit(k.Leader(1), third); res.Err == nil || !errors.Is(res.Err, base.ErrSessionOrder) {
-			t.Fatalf("number 3 without number 2: %v", res.Err)
+	simulated(t, func(t *testing.T) {
+		k := newKit(t, testcluster.Options{})
+		k.mustWrite(k.appendTo("l", "1"))
+		third := k.request(3, k.appendTo("l", "3"))
+		third.Floor = 2
+		for range 3 {
+			if res := k.submit(k.Leader(1), third); res.Err == nil || !errors.Is(res.Err, base.ErrSessionOrder) {
+				t.Fatalf("number 3 without number 2: %v", res.Err)
+			}
 		}
-	}
-	second := k.request(2, k.appendTo("l", "2"))
-	if res := k.submit(k.Leader(1), second); res.Err != nil {
-		t.Fatal(res.Err)
-	}
-	if res := k.submit(k.Leader(1), third); res.Err != nil {
-		t.Fatal(res.Err)
-	}
-	if res := k.submit(k.Leader(1), second); res.Err != nil || !res.Replayed {
-		t.Fatalf("number 2 again: %+v", res)
-	}
-	// Below the floor nothing is remembered and nothing executed.
-	fourth := k.request(4, k.appendTo("l", "4"))
-	if res := k.submit(k.Leader(1), fourth); res.Err != nil {
-		t.Fatal(res.Err)
-	}
-	if res := k.submit(k.Leader(1), second); res.Err == nil || !errors.Is(res.Err, base.ErrSessionForgot) {
-		t.Fatalf("number 2 below the floor: %+v", res)
-	}
-	if got := k.list("l"); !slices.Equal(got, []string{"1", "2", "3", "4"}) {
-		t.Fatalf("the list is %v", got)
-	}
+		second := k.request(2, k.appendTo("l", "2"))
+		if res := k.submit(k.Leader(1), second); res.Err != nil {
+			t.Fatal(res.Err)
+		}
+		if res := k.submit(k.Leader(1), third); res.Err != nil {
+			t.Fatal(res.Err)
+		}
+		if res := k.submit(k.Leader(1), second); res.Err != nil || !res.Replayed {
+			t.Fatalf("number 2 again: %+v", res)
+		}
+		// Below the floor nothing is remembered and nothing executed.
+		fourth := k.request(4, k.appendTo("l", "4"))
+		if res := k.submit(k.Leader(1), fourth); res.Err != nil {
+			t.Fatal(res.Err)
+		}
+		if res := k.submit(k.Leader(1), second); res.Err == nil || !errors.Is(res.Err, base.ErrSessionForgot) {
+			t.Fatalf("number 2 below the floor: %+v", res)
+		}
+		if got := k.list("l"); !slices.Equal(got, []string{"1", "2", "3", "4"}) {
+			t.Fatalf("the list is %v", got)
+		}
+	})
 }
 
 // W3: a session whose lease ran out is refused everywhere, its memory goes from
@@ -252,80 +253,81 @@ func (k *kit) remembers(node, want int) error {
 // Requests that the shard refuses by place or content are refused with their
 // reason and detail, and nothing is written.
 func TestRefusedRequestsWriteNothing(t *testing.T) {
-	t.Parallel()
-	k := newKit(t, testcluster.Options{Shards: 2})
-	here := k.keyIn(1, "key")
-	there := k.keyIn(2, "key")
-	k.mustWrite(k.put(here, "1"))
-	leader := k.Leader(1)
-	before := k.sequence(leader)
-	wrongKind := k.put(here, "2")
-	wrongKind.State = k.lists
-	undeclared := k.put(here, "2")
-	undeclared.State = 9999
-	badNumber := k.add(here, 1)
-	badNumber.Elements = [][]byte{{1, 2, 3}}
-	cases := []struct {
-		name  string
-		want  *base.Sentinel
-		spoil func(r *raftfsm.Request)
-		epoch base.Epoch
-		inc   base.Incarnation
-	}{
-		{"undeclared", base.ErrUndeclared, func(r *raftfsm.Request) { r.Mutations[1].Mutation = undeclared }, 1, 0},
-		{"wrong kind", base.ErrWrongKind, func(r *raftfsm.Request) { r.Mutations[1].Mutation = wrongKind }, 1, 0},
-		{"invalid element", base.ErrInvalid, func(r *raftfsm.Request) { r.Mutations[1].Mutation = badNumber }, 1, 0},
-		{"key of another shard", base.ErrWrongRange, func(r *raftfsm.Request) { r.Mutations[1].Mutation = k.put(there, "2") }, 1, 0},
-		{"older epoch", base.ErrStaleEpoch, func(*raftfsm.Request) {}, 0, 0},
-		{"newer epoch", base.ErrStaleEpoch, func(*raftfsm.Request) {}, 2, 0},
-		{"other incarnation", base.ErrIncarnation, func(*raftfsm.Request) {}, 1, 7},
-		{"number 0", base.ErrInvalid, func(r *raftfsm.Request) { r.Seq = 0 }, 1, 0},
-		{"floor above the number", base.ErrInvalid, func(r *raftfsm.Request) { r.Floor = r.Seq + 1 }, 1, 0},
-		{"unknown session", base.ErrSessionEnded, func(r *raftfsm.Request) { r.Session = 12345 }, 1, 0},
-		{"ordinals not ascending", base.ErrInvalid, func(r *raftfsm.Request) { r.Mutations[1].Ordinal = 0 }, 1, 0},
-	}
-	for _, c := range cases {
-		req := k.request(k.seq+1, k.put(here, "2"), k.put(here, "3"))
-		c.spoil(req)
+	simulated(t, func(t *testing.T) {
+		k := newKit(t, testcluster.Options{Shards: 2})
+		here := k.keyIn(1, "key")
+		there := k.keyIn(2, "key")
+		k.mustWrite(k.put(here, "1"))
+		leader := k.Leader(1)
+		before := k.sequence(leader)
+		wrongKind := k.put(here, "2")
+		wrongKind.State = k.lists
+		undeclared := k.put(here, "2")
+		undeclared.State = 9999
+		badNumber := k.add(here, 1)
+		badNumber.Elements = [][]byte{{1, 2, 3}}
+		cases := []struct {
+			name  string
+			want  *base.Sentinel
+			spoil func(r *raftfsm.Request)
+			epoch base.Epoch
+			inc   base.Incarnation
+		}{
+			{"undeclared", base.ErrUndeclared, func(r *raftfsm.Request) { r.Mutations[1].Mutation = undeclared }, 1, 0},
+			{"wrong kind", base.ErrWrongKind, func(r *raftfsm.Request) { r.Mutations[1].Mutation = wrongKind }, 1, 0},
+			{"invalid element", base.ErrInvalid, func(r *raftfsm.Request) { r.Mutations[1].Mutation = badNumber }, 1, 0},
+			{"key of another shard", base.ErrWrongRange, func(r *raftfsm.Request) { r.Mutations[1].Mutation = k.put(there, "2") }, 1, 0},
+			{"older epoch", base.ErrStaleEpoch, func(*raftfsm.Request) {}, 0, 0},
+			{"newer epoch", base.ErrStaleEpoch, func(*raftfsm.Request) {}, 2, 0},
+			{"other incarnation", base.ErrIncarnation, func(*raftfsm.Request) {}, 1, 7},
+			{"number 0", base.ErrInvalid, func(r *raftfsm.Request) { r.Seq = 0 }, 1, 0},
+			{"floor above the number", base.ErrInvalid, func(r *raftfsm.Request) { r.Floor = r.Seq + 1 }, 1, 0},
+			{"unknown session", base.ErrSessionEnded, func(r *raftfsm.Request) { r.Session = 12345 }, 1, 0},
+			{"ordinals not ascending", base.ErrInvalid, func(r *raftfsm.Request) { r.Mutations[1].Ordinal = 0 }, 1, 0},
+		}
+		for _, c := range cases {
+			req := k.request(k.seq+1, k.put(here, "2"), k.put(here, "3"))
+			c.spoil(req)
+			route := k.route()
+			route.Epoch, route.Incarnation = c.epoch, c.inc
+			done := make(chan raftfsm.Result, 1)
+			k.Node(leader).Submit(k.ctx(), route, req, func(r raftfsm.Result) { done <- r })
+			res := <-done
+			if !errors.Is(res.Failure(), c.want) {
+				t.Errorf("%s: %v, want %v", c.name, res.Err, c.want)
+				continue
+			}
+			if res.Err.Group == nil || *res.Err.Group != 1 {
+				t.Errorf("%s: the error does not name the shard: %+v", c.name, res.Err)
+			}
+		}
 		route := k.route()
-		route.Epoch, route.Incarnation = c.epoch, c.inc
+		route.Group = 77
 		done := make(chan raftfsm.Result, 1)
-		k.Node(leader).Submit(k.ctx(), route, req, func(r raftfsm.Result) { done <- r })
-		res := <-done
-		if !errors.Is(res.Failure(), c.want) {
-			t.Errorf("%s: %v, want %v", c.name, res.Err, c.want)
-			continue
+		k.Node(leader).Submit(k.ctx(), route, k.request(k.seq+1, k.put(here, "2")), func(r raftfsm.Result) { done <- r })
+		if res := <-done; !errors.Is(res.Failure(), base.ErrNoSuchShard) {
+			t.Errorf("unknown shard: %v", res.Err)
 		}
-		if res.Err.Group == nil || *res.Err.Group != 1 {
-			t.Errorf("%s: the error does not name the shard: %+v", c.name, res.Err)
+		for i := range 3 {
+			if i == leader {
+				continue
+			}
+			res := k.submit(i, k.request(k.seq+1, k.put(here, "2")))
+			if !errors.Is(res.Failure(), base.ErrNotLeader) || res.Err.LeaderHint != testcluster.ID(leader) {
+				t.Errorf("a follower: %v, hint %q", res.Err, res.Err.LeaderHint)
+			}
 		}
-	}
-	route := k.route()
-	route.Group = 77
-	done := make(chan raftfsm.Result, 1)
-	k.Node(leader).Submit(k.ctx(), route, k.request(k.seq+1, k.put(here, "2")), func(r raftfsm.Result) { done <- r })
-	if res := <-done; !errors.Is(res.Failure(), base.ErrNoSuchShard) {
-		t.Errorf("unknown shard: %v", res.Err)
-	}
-	for i := range 3 {
-		if i == leader {
-			continue
+		if after := k.sequence(leader); after != before {
+			t.Errorf("the refused requests moved the sequence from %d to %d", before, after)
 		}
-		res := k.submit(i, k.request(k.seq+1, k.put(here, "2")))
-		if !errors.Is(res.Failure(), base.ErrNotLeader) || res.Err.LeaderHint != testcluster.ID(leader) {
-			t.Errorf("a follower: %v, hint %q", res.Err, res.Err.LeaderHint)
+		if got := k.value(here); got != "1" {
+			t.Errorf("value %q", got)
 		}
-	}
-	if after := k.sequence(leader); after != before {
-		t.Errorf("the refused requests moved the sequence from %d to %d", before, after)
-	}
-	if got := k.value(here); got != "1" {
-		t.Errorf("value %q", got)
-	}
-	k.mustWrite(k.put(here, "4")) // the number of the refused ones is still free
-	if got := k.value(here); got != "4" {
-		t.Errorf("value %q", got)
-	}
+		k.mustWrite(k.put(here, "4")) // the number of the refused ones is still free
+		if got := k.value(here); got != "4" {
+			t.Errorf("value %q", got)
+		}
+	})
 }
 
 // keyIn returns a key of a shard.

@@ -54,24 +54,24 @@ func (d failingInstall) Open(dir string) (engine.Store, error) {
 }
 
 func TestFailedSnapshotRestoreIsRepeated(t *testing.T) {
-	t.Parallel()
-	var failed atomic.Bool
-	k := newKit(t, testcluster.Options{Configure: func(_ int, o *cluster.Options) { o.Driver = failingInstall{o.Driver, &failed} }})
-	f := k.follower()
-	k.Stop(f)
-	k.mustWrite(k.add("s", 1))
-	k.emptyLogs(k.Running()...)
-	k.Start(f)
-	k.checkCatchesUp(f)
-	if gen := k.generation(f); !failed.Load() || gen != 1 {
-		t.Fatalf("a restore failed: %v; generation %d, want 1", failed.Load(), gen)
-	}
+	simulated(t, func(t *testing.T) {
+		var failed atomic.Bool
+		k := newKit(t, testcluster.Options{Configure: func(_ int, o *cluster.Options) { o.Driver = failingInstall{o.Driver, &failed} }})
+		f := k.follower()
+		k.Stop(f)
+		k.mustWrite(k.add("s", 1))
+		k.emptyLogs(k.Running()...)
+		k.Start(f)
+		k.checkCatchesUp(f)
+		if gen := k.generation(f); !failed.Load() || gen != 1 {
+			t.Fatalf("a restore failed: %v; generation %d, want 1", failed.Load(), gen)
+		}
+	})
 }
 
 func TestConflictingTailBeyondASnapshotIsReplaced(t *testing.T) {
 	for _, g := range []base.GroupID{base.SystemGroup, 1} {
-		t.Run(g.String(), func(t *testing.T) {
-			t.Parallel()
+		simulatedRun(t, g.String(), func(t *testing.T) {
 			k := newKit(t, testcluster.Options{})
 			k.mustWrite(k.add("s", 1))
 			var old int
@@ -142,16 +142,17 @@ func TestLostFilesAreRepairedAtStart(t *testing.T) {
 }
 
 func TestLostSnapshotsOfRunningNodesAreReplaced(t *testing.T) {
-	t.Parallel()
-	k := newKit(t, testcluster.Options{Configure: func(_ int, o *cluster.Options) { o.SnapshotCheckInterval = 0 }}) // the default
-	f := k.follower()
-	k.Stop(f)
-	k.declare() // changes the metadata
-	k.mustWrite(k.add("s", 1))
-	k.emptyLogs(k.Running()...)
-	for _, i := range k.Running() {
-		k.loseFiles(i, "R/snapshots/*/files system/*/snapshots/*/state.bin")
-	}
-	k.Start(f)
-	k.checkCatchesUp(f)
+	simulated(t, func(t *testing.T) {
+		k := newKit(t, testcluster.Options{Configure: func(_ int, o *cluster.Options) { o.SnapshotCheckInterval = 0 }}) // the default
+		f := k.follower()
+		k.Stop(f)
+		k.declare() // changes the metadata
+		k.mustWrite(k.add("s", 1))
+		k.emptyLogs(k.Running()...)
+		for _, i := range k.Running() {
+			k.loseFiles(i, "R/snapshots/*/files system/*/snapshots/*/state.bin")
+		}
+		k.Start(f)
+		k.checkCatchesUp(f)
+	})
 }

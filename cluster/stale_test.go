@@ -25,7 +25,6 @@ func noBallast(_ int, o *cluster.Options) {
 
 func newCopyKit(t *testing.T, nodes int) *kit {
 	t.Helper()
-	t.Parallel()
 	k := newKit(t, testcluster.Options{Nodes: nodes, Configure: noBallast})
 	k.mustWrite(k.put("k", "first"))
 	k.waitHealthy()
@@ -141,6 +140,7 @@ func fileSums(t *testing.T, dir string) map[string][32]byte {
 
 // CL8: the only node that is up never got the write, and the copy has lost it.
 func TestOldCopyFormsNoQuorumWithoutAnAcknowledgedWrite(t *testing.T) {
+	t.Parallel()
 	for name, start := range map[string]func(k *kit){
 		"witness first": func(k *kit) {
 			k.Start(2)
@@ -167,7 +167,7 @@ func TestOldCopyFormsNoQuorumWithoutAnAcknowledgedWrite(t *testing.T) {
 			k.refusedStale(1)
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
+		simulatedRun(t, name, func(t *testing.T) {
 			k := newCopyKit(t, 3)
 			old := k.oldCopy(1)
 			k.Stop(2)
@@ -201,32 +201,35 @@ func TestOldCopyFormsNoQuorumWithoutAnAcknowledgedWrite(t *testing.T) {
 // The copy's IDENTITY lists generation 1, and the cluster has moved on to 2. An empty
 // replica under that id would vote without what it had acknowledged.
 func TestRejoinReusesNoReplicaIDThatTheCopyNeverKnew(t *testing.T) {
-	k := newCopyKit(t, 3)
-	old := k.oldCopy(1)
-	k.Stop(1)
-	remove(t, filepath.Join(k.Dir(1), "raftlog"))
-	k.Start(1)
-	k.waitHealthy()
-	shard, system := k.generation(1), k.Node(1).Identity().SystemGeneration
-	k.Stop(1)
-	replace(t, k.Dir(1), old)
-	k.rejoin(1)
-	if id := k.Node(1).Identity(); id.Replicas[1] <= shard || id.SystemGeneration <= system {
-		t.Fatalf("generations %d and %d were in use; now %+v", shard, system, id)
-	}
-	k.checkHashes()
+	simulated(t, func(t *testing.T) {
+		k := newCopyKit(t, 3)
+		old := k.oldCopy(1)
+		k.Stop(1)
+		remove(t, filepath.Join(k.Dir(1), "raftlog"))
+		k.Start(1)
+		k.waitHealthy()
+		shard, system := k.generation(1), k.Node(1).Identity().SystemGeneration
+		k.Stop(1)
+		replace(t, k.Dir(1), old)
+		k.rejoin(1)
+		if id := k.Node(1).Identity(); id.Replicas[1] <= shard || id.SystemGeneration <= system {
+			t.Fatalf("generations %d and %d were in use; now %+v", shard, system, id)
+		}
+		k.checkHashes()
+	})
 }
 
 func TestRejoinIsRefusedWhereItCouldLoseData(t *testing.T) {
-	t.Parallel()
-	k := newKit(t, testcluster.Options{Shards: 3, Replication: 1})
-	rejoin := func(node base.NodeID) func() error {
-		return func() error { _, err := k.Node(0).AllowRejoin(k.ctx(), node, true); return err }
-	}
-	k.refuses("not a member", rejoin("n9"))
-	k.refuses("is running", rejoin("n2"))
-	k.Stop(1)
-	k.refuses("no quorum without", rejoin("n2"))
+	simulated(t, func(t *testing.T) {
+		k := newKit(t, testcluster.Options{Shards: 3, Replication: 1})
+		rejoin := func(node base.NodeID) func() error {
+			return func() error { _, err := k.Node(0).AllowRejoin(k.ctx(), node, true); return err }
+		}
+		k.refuses("not a member", rejoin("n9"))
+		k.refuses("is running", rejoin("n2"))
+		k.Stop(1)
+		k.refuses("no quorum without", rejoin("n2"))
+	})
 }
 
 // runClone runs a second n2 on another host until it is refused.
@@ -250,12 +253,13 @@ func (k *kit) runClone(dir string) error {
 }
 
 func TestCloneExitsAndTheOriginalKeepsServing(t *testing.T) {
+	t.Parallel()
 	for name, clone := range map[string]func(k *kit) string{
 		"copied while stopped":         func(k *kit) string { return k.oldCopy(1) },
 		"copied while running":         func(k *kit) string { return k.image(1) },
 		"unable to reach the original": func(k *kit) string { k.Net.Isolate("clone", "n2"); return k.image(1) },
 	} {
-		t.Run(name, func(t *testing.T) {
+		simulatedRun(t, name, func(t *testing.T) {
 			k := newCopyKit(t, 3)
 			k.wantStale(k.runClone(clone(k)))
 			for _, other := range []int{0, 2} {
@@ -273,34 +277,39 @@ func TestCloneExitsAndTheOriginalKeepsServing(t *testing.T) {
 
 // n3 cannot reach n2, and hears of its restart only through n1.
 func TestRelayedHistoryRefusesAnOldCopy(t *testing.T) {
-	k := newCopyKit(t, 3)
-	k.Net.Isolate("n2", "n3")
-	k.Stop(1)
-	old := k.image(1)
-	k.Start(1)
-	eventually(t, "n3 has noted the restart", func() bool {
-		st, err := k.Node(2).NodeStatus(k.ctx())
-		return err == nil && st.Boots.Noted["n2"] == k.Node(1).Identity().History.Head().ID
+	simulated(t, func(t *testing.T) {
+		k := newCopyKit(t, 3)
+		k.Net.Isolate("n2", "n3")
+		k.Stop(1)
+		old := k.image(1)
+		k.Start(1)
+		eventually(t, "n3 has noted the restart", func() bool {
+			st, err := k.Node(2).NodeStatus(k.ctx())
+			return err == nil && st.Boots.Noted["n2"] == k.Node(1).Identity().History.Head().ID
+		})
+		k.Stop(0)
+		k.Stop(1)
+		k.Net.HealAll()
+		replace(t, k.Dir(1), old)
+		k.refusedStale(1)
 	})
-	k.Stop(0)
-	k.Stop(1)
-	k.Net.HealAll()
-	replace(t, k.Dir(1), old)
-	k.refusedStale(1)
 }
 
 func TestImageOfARunningNodeBecomesStale(t *testing.T) {
-	k := newCopyKit(t, 3)
-	image := k.image(1)
-	tick := k.Node(1).BootTick("n2")
-	eventually(t, "n3 has recorded a later tick", func() bool { return k.Node(2).BootTick("n2") > tick+1 })
-	k.Stop(0)
-	k.Stop(1)
-	replace(t, k.Dir(1), image)
-	k.refusedStale(1)
+	simulated(t, func(t *testing.T) {
+		k := newCopyKit(t, 3)
+		image := k.image(1)
+		tick := k.Node(1).BootTick("n2")
+		eventually(t, "n3 has recorded a later tick", func() bool { return k.Node(2).BootTick("n2") > tick+1 })
+		k.Stop(0)
+		k.Stop(1)
+		replace(t, k.Dir(1), image)
+		k.refusedStale(1)
+	})
 }
 
 func TestCopiesOfAllNodes(t *testing.T) {
+	t.Parallel()
 	restore := func(k *kit, copies []string) {
 		for i := range copies {
 			k.Stop(i)
@@ -316,7 +325,7 @@ func TestCopiesOfAllNodes(t *testing.T) {
 		k.waitHealthy()
 		k.wantValue("first")
 	}
-	t.Run("taken while all were stopped just work", func(t *testing.T) {
+	simulatedRun(t, "taken while all were stopped just work", func(t *testing.T) {
 		k := newCopyKit(t, 3)
 		for i := range 3 {
 			k.Stop(i)
@@ -327,7 +336,7 @@ func TestCopiesOfAllNodes(t *testing.T) {
 		restore(k, copies)
 		startAll(k)
 	})
-	t.Run("taken at different times need the override", func(t *testing.T) {
+	simulatedRun(t, "taken at different times need the override", func(t *testing.T) {
 		k := newCopyKit(t, 3)
 		restore(k, []string{k.oldCopy(0), k.oldCopy(1), k.oldCopy(2)})
 		k.Start(2)
@@ -365,8 +374,9 @@ func (k *kit) cutLog(node int, keep func(log string) int) {
 func beforeTheWrite(log string) int { return strings.Index(log, "acknowledged") }
 
 func TestNodeWithATruncatedLogDoesNotVote(t *testing.T) {
+	t.Parallel()
 	for name, keep := range map[string]func(string) int{"last records": beforeTheWrite, "everything": func(string) int { return 0 }} {
-		t.Run(name, func(t *testing.T) {
+		simulatedRun(t, name, func(t *testing.T) {
 			k := newCopyKit(t, 3)
 			k.Net.Isolate("n3", "n1", "n2")
 			k.mustWrite(k.put("k", "acknowledged"))
@@ -385,27 +395,30 @@ func TestNodeWithATruncatedLogDoesNotVote(t *testing.T) {
 }
 
 func TestLoneNodeWithATruncatedLogWaitsForTheOperator(t *testing.T) {
-	k := newCopyKit(t, 1)
-	k.mustWrite(k.put("k", "acknowledged"))
-	k.Stop(0)
-	k.cutLog(0, beforeTheWrite)
-	before := fileSums(t, k.Dir(0))
-	if err := k.TryStart(0); err == nil || !strings.Contains(err.Error(), "accept-data-loss") || !maps.Equal(before, fileSums(t, k.Dir(0))) {
-		t.Fatalf("the start must be refused and change nothing: %v", err)
-	}
-	if err := cluster.AcceptDataLoss(k.Dir(0), time.Now()); err != nil {
-		t.Fatal(err)
-	}
-	k.Start(0)
-	k.wantValue("first")
+	simulated(t, func(t *testing.T) {
+		k := newCopyKit(t, 1)
+		k.mustWrite(k.put("k", "acknowledged"))
+		k.Stop(0)
+		k.cutLog(0, beforeTheWrite)
+		before := fileSums(t, k.Dir(0))
+		if err := k.TryStart(0); err == nil || !strings.Contains(err.Error(), "accept-data-loss") || !maps.Equal(before, fileSums(t, k.Dir(0))) {
+			t.Fatalf("the start must be refused and change nothing: %v", err)
+		}
+		if err := cluster.AcceptDataLoss(k.Dir(0), time.Now()); err != nil {
+			t.Fatal(err)
+		}
+		k.Start(0)
+		k.wantValue("first")
+	})
 }
 
 func TestNodeRepairsTheLossOfItsOwnFiles(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		name          string
 		kept, rebuilt bool
 	}{{"IDENTITY", true, true}, {"IDENTITY.copy", true, true}, {"IDENTITY", false, false}, {"BOOTS", false, false}, {"PEERS", false, false}} {
-		t.Run(fmt.Sprintf("%s kept=%v", c.name, c.kept), func(t *testing.T) {
+		simulatedRun(t, fmt.Sprintf("%s kept=%v", c.name, c.kept), func(t *testing.T) {
 			k := newCopyKit(t, 3)
 			k.Stop(1)
 			entries, err := os.ReadDir(k.Dir(1))
@@ -428,15 +441,16 @@ func TestNodeRepairsTheLossOfItsOwnFiles(t *testing.T) {
 }
 
 func TestFreshVolumeIsAnEmptyDataDirectory(t *testing.T) {
-	t.Parallel()
-	k := newKit(t, testcluster.Options{Nodes: 1, Configure: func(_ int, o *cluster.Options) {
-		for _, name := range []string{"lost+found", ".snapshot", "raftlog/lost+found"} {
-			if err := os.MkdirAll(filepath.Join(o.DataDir, name), 0o700); err != nil {
-				t.Error(err)
+	simulated(t, func(t *testing.T) {
+		k := newKit(t, testcluster.Options{Nodes: 1, Configure: func(_ int, o *cluster.Options) {
+			for _, name := range []string{"lost+found", ".snapshot", "raftlog/lost+found"} {
+				if err := os.MkdirAll(filepath.Join(o.DataDir, name), 0o700); err != nil {
+					t.Error(err)
+				}
 			}
-		}
-	}})
-	k.mustWrite(k.put("k", "first"))
-	k.Restart(0)
-	k.wantValue("first")
+		}})
+		k.mustWrite(k.put("k", "first"))
+		k.Restart(0)
+		k.wantValue("first")
+	})
 }

@@ -94,20 +94,21 @@ func (k *checkpointKit) saysStuck(want cluster.StuckRestore) {
 
 // What may be better by itself is no reason to give an init up.
 func TestRestoreIsNotStuckWhileTheStoreIsAway(t *testing.T) {
-	t.Parallel()
-	k, _, _, c := checkpointed(t)
-	_, _, object := k.parts(c)
-	next := k.sharing(testcluster.Options{Nodes: 1, Shards: 2, KeyGroups: 12})
-	next.faults(func(op fault.Op, key string) fault.Fault {
-		if op == fault.OpGet && key == object {
-			return fault.Fault{Err: fault.Trouble("down")}
+	simulated(t, func(t *testing.T) {
+		k, _, _, c := checkpointed(t)
+		_, _, object := k.parts(c)
+		next := k.sharing(testcluster.Options{Nodes: 1, Shards: 2, KeyGroups: 12})
+		next.faults(func(op fault.Op, key string) fault.Fault {
+			if op == fault.OpGet && key == object {
+				return fault.Fault{Err: fault.Trouble("down")}
+			}
+			return fault.Fault{}
+		})
+		ctx, cancel := context.WithTimeout(next.ctx(), 12*time.Second)
+		defer cancel()
+		reply, err := next.Node(0).Init(ctx, next.restoreSpec(c.URI))
+		if err != nil || len(reply.Stuck) > 0 || !strings.Contains(reply.Problem, "down") || ctx.Err() != nil {
+			t.Errorf("%v, %+v, %v", err, reply, ctx.Err())
 		}
-		return fault.Fault{}
 	})
-	ctx, cancel := context.WithTimeout(next.ctx(), 12*time.Second)
-	defer cancel()
-	reply, err := next.Node(0).Init(ctx, next.restoreSpec(c.URI))
-	if err != nil || len(reply.Stuck) > 0 || !strings.Contains(reply.Problem, "down") || ctx.Err() != nil {
-		t.Errorf("%v, %+v, %v", err, reply, ctx.Err())
-	}
 }

@@ -8,21 +8,22 @@ import (
 )
 
 func TestSubmitWouldWait(t *testing.T) {
-	t.Parallel()
-	k := newKit(t, testcluster.Options{Nodes: 1})
-	k.mustWrite(k.put("a", "1"))
-	route := k.route()
-	route.MetadataRevision += 1000
-	for unknown, change := range map[string]func(*raftfsm.Request){
-		"nothing": func(*raftfsm.Request) {},
-		"session": func(r *raftfsm.Request) { r.Session++ },
-		"state":   func(r *raftfsm.Request) { r.Mutations[0].State = 999 },
-		"barrier": func(r *raftfsm.Request) { r.BarrierSeen = 1 },
-	} {
-		req := k.request(2, k.put("a", "2"))
-		change(req)
-		if got := k.Node(0).SubmitWouldWait(route, req); got != (unknown != "nothing") {
-			t.Errorf("%s unknown: would wait: %v", unknown, got)
+	simulated(t, func(t *testing.T) {
+		k := newKit(t, testcluster.Options{Nodes: 1})
+		k.mustWrite(k.put("a", "1"))
+		route := k.route()
+		route.MetadataRevision += 1000
+		for unknown, change := range map[string]func(*raftfsm.Request){
+			"nothing": func(*raftfsm.Request) {},
+			"session": func(r *raftfsm.Request) { r.Session++ },
+			"state":   func(r *raftfsm.Request) { r.Mutations[0].State = 999 },
+			"barrier": func(r *raftfsm.Request) { r.BarrierSeen = 1 },
+		} {
+			req := k.request(2, k.put("a", "2"))
+			change(req)
+			if got := k.Node(0).SubmitWouldWait(route, req); got != (unknown != "nothing") {
+				t.Errorf("%s unknown: would wait: %v", unknown, got)
+			}
 		}
-	}
+	})
 }

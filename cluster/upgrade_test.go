@@ -20,7 +20,6 @@ type upgradeKit struct {
 
 func newUpgradeKit(t *testing.T, builds ...int) *upgradeKit {
 	t.Helper()
-	t.Parallel()
 	return &upgradeKit{builds: builds, kit: newKit(t, testcluster.Options{Configure: func(i int, o *cluster.Options) { o.MaxClusterVersion = builds[i] }})}
 }
 
@@ -61,116 +60,127 @@ func (k *kit) refuses(text string, f func() error) {
 }
 
 func TestNewClusterStartsAtTheHighestVersion(t *testing.T) {
-	k := newUpgradeKit(t, 0, 0, 0)
-	if st := k.status(); st.Version < 2 || st.Version != st.Target || k.Node(2).Identity().Version != st.Version {
-		t.Fatalf("%+v", st)
-	}
+	simulated(t, func(t *testing.T) {
+		k := newUpgradeKit(t, 0, 0, 0)
+		if st := k.status(); st.Version < 2 || st.Version != st.Target || k.Node(2).Identity().Version != st.Version {
+			t.Fatalf("%+v", st)
+		}
+	})
 }
 
 func TestUpgradeIsReversibleUntilItIsFinalized(t *testing.T) {
-	k := newUpgradeKit(t, 0, 0, 1)
-	k.mustWrite(k.put("k", "first"))
-	k.refuses("n3 supports cluster versions up to 1", func() error { return k.finalize() })
-	k.restartWith(2, 0)
-	k.refuses("keelctl cluster upgrade finalize", func() error {
-		_, err := k.Node(0).AllowRejoin(k.ctx(), "n2", false)
-		return err
+	simulated(t, func(t *testing.T) {
+		k := newUpgradeKit(t, 0, 0, 1)
+		k.mustWrite(k.put("k", "first"))
+		k.refuses("n3 supports cluster versions up to 1", func() error { return k.finalize() })
+		k.restartWith(2, 0)
+		k.refuses("keelctl cluster upgrade finalize", func() error {
+			_, err := k.Node(0).AllowRejoin(k.ctx(), "n2", false)
+			return err
+		})
+		expiring := func() error {
+			_, _, _, err := k.Node(0).Declare(k.ctx(), state.Declaration{Keyspace: "gated", Name: "v", Kind: state.KindValue,
+				KeyType: keygroup.String, ValueType: keygroup.String, TTL: state.TTL{Ms: 1000}})
+			return err
+		}
+		k.refuses("keelctl cluster upgrade finalize", expiring)
+		k.Eventually("a dry run passes", func() error { _, err := k.Node(0).FinalizeUpgrade(k.ctx(), nil, true); return err })
+		k.restartWith(1, 1)
+		k.restartWith(1, 0)
+		if st := k.status(); st.Version != 1 {
+			t.Fatalf("the version rose by itself: %+v", st)
+		}
+		for range 2 {
+			k.Eventually("the upgrade is finalized", func() error { return k.finalize() })
+		}
+		if st := k.status(); st.Version != st.Target || st.Version < 2 {
+			t.Fatalf("%+v", st)
+		}
+		k.Eventually("a TTL is allowed", expiring)
+		k.Stop(1)
+		k.builds[1] = 1
+		if err := k.TryStart(1); !errors.Is(err, base.ErrFormatVersion) {
+			t.Fatalf("a downgrade after finalizing: %v", err)
+		}
+		k.wantValue("first")
 	})
-	expiring := func() error {
-		_, _, _, err := k.Node(0).Declare(k.ctx(), state.Declaration{Keyspace: "gated", Name: "v", Kind: state.KindValue,
-			KeyType: keygroup.String, ValueType: keygroup.String, TTL: state.TTL{Ms: 1000}})
-		return err
-	}
-	k.refuses("keelctl cluster upgrade finalize", expiring)
-	k.Eventually("a dry run passes", func() error { _, err := k.Node(0).FinalizeUpgrade(k.ctx(), nil, true); return err })
-	k.restartWith(1, 1)
-	k.restartWith(1, 0)
-	if st := k.status(); st.Version != 1 {
-		t.Fatalf("the version rose by itself: %+v", st)
-	}
-	for range 2 {
-		k.Eventually("the upgrade is finalized", func() error { return k.finalize() })
-	}
-	if st := k.status(); st.Version != st.Target || st.Version < 2 {
-		t.Fatalf("%+v", st)
-	}
-	k.Eventually("a TTL is allowed", expiring)
-	k.Stop(1)
-	k.builds[1] = 1
-	if err := k.TryStart(1); !errors.Is(err, base.ErrFormatVersion) {
-		t.Fatalf("a downgrade after finalizing: %v", err)
-	}
-	k.wantValue("first")
 }
 
 func TestFinalizeWithoutALostNode(t *testing.T) {
-	k := newUpgradeKit(t, 0, 0, 1)
-	k.Stop(2)
-	k.refuses("--without n3", func() error { return k.finalize() })
-	k.refuses("not a member", func() error { return k.finalize("n3", "n9") })
-	k.Eventually("the upgrade is finalized", func() error { return k.finalize("n3") })
-	err := k.TryStart(2)
-	if err == nil {
-		eventually(t, "the old build exits", func() bool { err = k.Fatal(2); return err != nil })
-	}
-	if !strings.Contains(err.Error(), "cluster version") {
-		t.Fatalf("the old build returns: %v", err)
-	}
-	k.restartWith(2, 0)
-	eventually(t, "its directory is marked", func() bool { return k.Node(2).Identity().Version == k.status().Version })
+	simulated(t, func(t *testing.T) {
+		k := newUpgradeKit(t, 0, 0, 1)
+		k.Stop(2)
+		k.refuses("--without n3", func() error { return k.finalize() })
+		k.refuses("not a member", func() error { return k.finalize("n3", "n9") })
+		k.Eventually("the upgrade is finalized", func() error { return k.finalize("n3") })
+		err := k.TryStart(2)
+		if err == nil {
+			eventually(t, "the old build exits", func() bool { err = k.Fatal(2); return err != nil })
+		}
+		if !strings.Contains(err.Error(), "cluster version") {
+			t.Fatalf("the old build returns: %v", err)
+		}
+		k.restartWith(2, 0)
+		eventually(t, "its directory is marked", func() bool { return k.Node(2).Identity().Version == k.status().Version })
+	})
 }
 
 // W6: a client of a lost cluster holds versions that were given out after the
 // checkpoint. No cluster restored from it gives them out again.
 func TestRestoredClustersReuseNoVersion(t *testing.T) {
-	t.Parallel()
-	source := newRouter(newCheckpointKit(t, testcluster.Options{Nodes: 1, Configure: calm}))
-	source.update(source.put("k", "checkpointed"))
-	uri := source.mustCreate().URI
-	var highest uint64
-	write := func(r *router) {
-		t.Helper()
-		for range 5 {
-			r.update(r.put("k", "later"))
-			reply, err := r.Node(0).Read(r.ctx(), &cluster.ReadRequest{Route: r.routeOf("k"), Queries: []state.Query{{State: r.values, Kind: state.QueryGet, Key: []byte("k")}}})
-			if err != nil {
-				t.Fatal(err)
+	simulated(t, func(t *testing.T) {
+		source := newRouter(newCheckpointKit(t, testcluster.Options{Nodes: 1, Configure: calm}))
+		source.update(source.put("k", "checkpointed"))
+		uri := source.mustCreate().URI
+		var highest uint64
+		write := func(r *router) {
+			t.Helper()
+			for range 5 {
+				r.update(r.put("k", "later"))
+				reply, err := r.Node(0).Read(r.ctx(), &cluster.ReadRequest{Route: r.routeOf("k"), Queries: []state.Query{{State: r.values, Kind: state.QueryGet, Key: []byte("k")}}})
+				if err != nil {
+					t.Fatal(err)
+				}
+				version := reply.Answers[0].Version
+				if version <= highest || version >= 1<<53 {
+					t.Fatalf("version %d follows %d", version, highest)
+				}
+				highest = version
 			}
-			version := reply.Answers[0].Version
-			if version <= highest || version >= 1<<53 {
-				t.Fatalf("version %d follows %d", version, highest)
-			}
-			highest = version
 		}
-	}
-	write(source)
-	for range 2 {
-		write(source.sharing(testcluster.Options{Nodes: 1}).restored(uri))
-	}
+		write(source)
+		for range 2 {
+			write(source.sharing(testcluster.Options{Nodes: 1}).restored(uri))
+		}
+	})
 }
 
 func TestJoinsWaitForTheUpgrade(t *testing.T) {
-	k := newUpgradeKit(t, 0, 0, 2)
-	d, _, _, err := k.Node(0).Declare(k.ctx(), state.Declaration{Keyspace: "gated", Name: "j", Kind: state.KindMap,
-		KeyType: keygroup.String, UserKeyType: keygroup.Bytes, ValueType: keygroup.Bytes})
-	if err != nil {
-		t.Fatal(err)
-	}
-	k.refuses("keelctl cluster upgrade finalize", func() error {
-		res := k.write(state.Mutation{State: d.ID, Op: state.OpJoin, Key: []byte("k"), Value: make([]byte, 16)})
-		return res.Failure()
+	simulated(t, func(t *testing.T) {
+		k := newUpgradeKit(t, 0, 0, 2)
+		d, _, _, err := k.Node(0).Declare(k.ctx(), state.Declaration{Keyspace: "gated", Name: "j", Kind: state.KindMap,
+			KeyType: keygroup.String, UserKeyType: keygroup.Bytes, ValueType: keygroup.Bytes})
+		if err != nil {
+			t.Fatal(err)
+		}
+		k.refuses("keelctl cluster upgrade finalize", func() error {
+			res := k.write(state.Mutation{State: d.ID, Op: state.OpJoin, Key: []byte("k"), Value: make([]byte, 16)})
+			return res.Failure()
+		})
 	})
 }
 
 func TestAccumulatorImportWaitsForTheUpgrade(t *testing.T) {
-	k := newUpgradeKit(t, 0, 0, 2)
-	d, _, _, err := k.Node(0).Declare(k.ctx(), state.Declaration{Keyspace: "gated", Name: "sum", Kind: state.KindReducing,
-		KeyType: keygroup.String, ValueType: keygroup.Int64, Function: "sum"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	k.refuses("keelctl cluster upgrade finalize", func() error {
-		res := k.write(state.Mutation{State: d.ID, Op: state.OpMergeAccumulator, Key: []byte("k"), Value: make([]byte, 16)})
-		return res.Failure()
+	simulated(t, func(t *testing.T) {
+		k := newUpgradeKit(t, 0, 0, 2)
+		d, _, _, err := k.Node(0).Declare(k.ctx(), state.Declaration{Keyspace: "gated", Name: "sum", Kind: state.KindReducing,
+			KeyType: keygroup.String, ValueType: keygroup.Int64, Function: "sum"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		k.refuses("keelctl cluster upgrade finalize", func() error {
+			res := k.write(state.Mutation{State: d.ID, Op: state.OpMergeAccumulator, Key: []byte("k"), Value: make([]byte, 16)})
+			return res.Failure()
+		})
 	})
 }
