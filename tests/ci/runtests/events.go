@@ -177,7 +177,10 @@ func (c *collector) handle(e event) {
 	case "output":
 		c.state(e.Package, e.Test).write(e.Output)
 	case "pass", "fail", "skip":
-		c.total.note(c.stage, e)
+		// The time of a parent includes its subtests' wait for their turn.
+		if !c.state(e.Package, e.Test).hasChild {
+			c.total.note(c.stage, e)
+		}
 		if e.Test == "" {
 			c.finishPackage(e)
 			return

@@ -50,13 +50,14 @@ func TestConcurrentPackagesExist(t *testing.T) {
 
 func TestReportListsTheSlowestFirst(t *testing.T) {
 	c := newCollector("unit")
-	for test, seconds := range map[string]float64{"TestA": 1, "TestB": 0, "TestB/parallel": 2} {
+	c.handle(event{Action: "run", Package: "p", Test: "TestB/parallel"})
+	for test, seconds := range map[string]float64{"TestA": 1, "TestB": 9, "TestB/parallel": 2} {
 		c.handle(event{Action: "pass", Package: "p", Test: test, Elapsed: seconds})
 	}
 	c.handle(event{Action: "pass", Package: "p", Elapsed: 3})
 	r, out := newRunner("", options{})
 	r.report(c.total, 0)
-	want := "\nslowest packages and checks:\n    3.0 s  [unit] p\n\nslowest tests:\n    2.0 s  [unit] p.TestB\n    1.0 s  [unit] p.TestA\n\n"
+	want := "\nslowest packages and checks:\n    3.0 s  [unit] p\n\nslowest tests:\n    2.0 s  [unit] p.TestB/parallel\n    1.0 s  [unit] p.TestA\n\n"
 	if !strings.HasPrefix(out.String(), want) {
 		t.Errorf("the report is\n%s", out)
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"os/exec"
 	"slices"
-	"strings"
 	"time"
 )
 
@@ -16,15 +15,13 @@ type timing struct {
 	seconds float64
 }
 
-// note records how long a package or a top-level test took. Go does not count
-// parallel subtests in their parent's time, so a subtest stands in for a quicker parent.
+// note records how long a package or a test took.
 func (t *tally) note(stage string, e event) {
-	test, _, _ := strings.Cut(e.Test, "/")
 	list := &t.Tests
-	if test == "" {
+	if e.Test == "" {
 		list = &t.Packages
 	}
-	*list = append(*list, timing{"[" + stage + "] " + outcome{Package: e.Package, Test: test}.name(), e.Elapsed})
+	*list = append(*list, timing{"[" + stage + "] " + outcome{Package: e.Package, Test: e.Test}.name(), e.Elapsed})
 }
 
 func (r *runner) saySlowest(what string, all []timing) {
