@@ -183,6 +183,12 @@ func mayImport() map[string][]string {
 		"cluster/internal/disk":           {"internal", "cluster/internal/datadir", "raftfsm", "engine/state"},
 		"cluster/internal/rescale":        {"internal", "cluster/internal/zones", "broadcast", "keygroup"},
 		"cluster/internal/rescale/driver": {"internal", "cluster/internal/rescale", "cluster/internal/system", "broadcast"},
+		"cluster/internal/ancestry":       {"internal"},
+		"cluster/internal/formattest":     {"internal/base"},
+		"cluster/internal/handover":       {"internal", "cluster/internal/datadir", "raftfsm", "engine", "snapshot"},
+		"cluster/internal/offline":        {"internal", "cluster/internal/ancestry", "cluster/internal/backup", "cluster/internal/datadir", "cluster/internal/handover", "cluster/internal/system", "cluster/raftlog", "raftfsm", "engine", "keygroup", "broadcast/meta", "snapshot", "objectstore"},
+		"cluster/internal/zones":          {},
+		"cluster/checkpoint":              {"internal", "broadcast", "keygroup", "snapshot"},
 		"cluster/raftlog":                 {"internal", "cluster/raftlog"},
 		"cluster/transport":               {"internal", "cluster/transport"},
 		"cluster/gossip":                  {"internal", "cluster/gossip", "cluster"},
@@ -225,7 +231,11 @@ func checkEdges(edges []edge) []string {
 			}
 			bad = append(bad, fmt.Sprintf("%s imports %s: %s", e.file, e.target, r.why))
 		}
-		if set, ok := closedSet(e.from, sets); ok && e.inside && !underAny(e.target, sets[set]) && e.target != e.from {
+		switch set, ok := closedSet(e.from, sets); {
+		case !ok || !e.inside || e.target == e.from:
+		case set == "cluster" && e.from != set: // it would inherit the right to import the node and all its parts
+			bad = append(bad, fmt.Sprintf("%s imports %s: list what %s may import in mayImport (tests/lint/graph.go)", e.file, e.target, e.from))
+		case !underAny(e.target, sets[set]):
 			bad = append(bad, fmt.Sprintf("%s imports %s: %s may import only %v", e.file, e.target, set, sets[set]))
 		}
 	}
