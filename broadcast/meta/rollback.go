@@ -174,7 +174,7 @@ func CheckRollback(v *View, number uint64) error {
 		return base.ErrNotFounded
 	}
 	if k == nil {
-		return notFound("number", fmt.Sprintf("no checkpoint %d is kept", number))
+		return notFound("number", fmt.Sprintf("no checkpoint %d is kept; see keelctl checkpoint list", number))
 	}
 	if k.Phase != CheckpointCompleted {
 		return conflict("number", fmt.Sprintf("checkpoint %d is %s; only to a completed one can the cluster be rolled back", number, k.Phase))

@@ -172,7 +172,7 @@ func TestRollbackAndCheckpointsExcludeEachOther(t *testing.T) {
 	c := w.start()
 	refusedWith(t, base.ErrConflict, "is running", CheckRollback(w.quick(), n))
 	refusedWith(t, base.ErrConflict, "announced", CheckRollback(w.quick(), c.Number))
-	refusedWith(t, base.ErrNotFound, "", CheckRollback(w.quick(), 77))
+	refusedWith(t, base.ErrNotFound, "keelctl checkpoint list", CheckRollback(w.quick(), 77))
 }
 
 // A checkpoint that only waits for participants fails with the start of a rollback;

@@ -116,7 +116,7 @@ func sameState(have, want *Declaration) error {
 }
 
 func differs(field, what, have, want string) error {
-	return conflict(field, fmt.Sprintf("%s was declared with %q, not %q", what, have, want))
+	return conflict(field, fmt.Sprintf("%s was declared with %q, not %q; declare it as before, or use another name", what, have, want))
 }
 
 // DropTxn drops a state. Its number goes to the list of the dropped, until

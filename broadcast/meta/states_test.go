@@ -39,6 +39,7 @@ func TestDeclareIsIdempotentAndNamesTheFieldThatDiffers(t *testing.T) {
 		change(&other)
 		txn, _, _, err := DeclareTxn(w.view(), other, nil)
 		wantField(t, field, err, base.ErrConflict, field)
+		refusedWith(t, base.ErrConflict, "use another name", err)
 		if !Empty(txn) {
 			t.Errorf("%s: a refused declaration has a transaction", field)
 		}

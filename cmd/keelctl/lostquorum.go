@@ -22,10 +22,18 @@ const (
 
 // explainOutage puts a lost quorum and its remedy into the error of a command that timed
 // out. That error is otherwise the one of whichever node was tried last, which may be down,
-// or have an empty disk and suggest initializing a cluster.
+// or have an empty disk and suggest initializing a cluster. If no node has answered at all,
+// it points to --endpoints.
 func (a *app) explainOutage(ctx context.Context, err error) {
 	e, ok := errors.AsType[*keel.Error](err)
-	if code := exitCode(err); !ok || code != exitUnavailable && code != exitUnknown || !a.knowsLeaderlessGroup(ctx) {
+	if code := exitCode(err); !ok || code != exitUnavailable && code != exitUnknown {
+		return
+	}
+	known := a.knownTopology(ctx)
+	if known == nil && errors.Is(e, keel.ErrUnavailable) {
+		e.Hint = strings.TrimPrefix(e.Hint+"; start that node, or list the others in --endpoints or KEELSTATE_ENDPOINTS", "; ")
+	}
+	if known == nil || !hasLeaderlessGroup(known) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, statusWait)
@@ -41,9 +49,17 @@ func (a *app) explainOutage(ctx context.Context, err error) {
 	}
 }
 
-func (a *app) knowsLeaderlessGroup(ctx context.Context) bool {
+// knownTopology is nil if the client has none.
+func (a *app) knownTopology(ctx context.Context) *keelstatepb.Topology {
 	ctx, cancel := context.WithTimeout(ctx, topologyWait)
 	defer cancel()
 	t, err := a.client.Topology(ctx)
-	return err == nil && (t.GetSystemLeaderHint() == "" || slices.ContainsFunc(t.GetShards(), func(s *keelstatepb.Shard) bool { return s.GetLeaderHint() == "" }))
+	if err != nil {
+		return nil
+	}
+	return t
+}
+
+func hasLeaderlessGroup(t *keelstatepb.Topology) bool {
+	return t.GetSystemLeaderHint() == "" || slices.ContainsFunc(t.GetShards(), func(s *keelstatepb.Shard) bool { return s.GetLeaderHint() == "" })
 }

@@ -26,3 +26,17 @@ func TestLostQuorumIsNamedAndInitIsNotAdvised(t *testing.T) {
 		})
 	}
 }
+
+func TestStoppedEndpointPointsToTheOthers(t *testing.T) {
+	t.Parallel()
+	c := cluster.New(t, cluster.Options{Nodes: 1})
+	stopped := c.Endpoints()[0]
+	c.Stop(0)
+	c.Nodes().Eventually("the error names the flag", func() error { // a busy machine may not dial in time
+		code, _, stderr := keelctl(stopped, "scan", "k", "s", "--timeout", "300ms")
+		if code != exitUnavailable || !strings.Contains(stderr, stopped) || !strings.Contains(stderr, "--endpoints") {
+			return fmt.Errorf("exit %d: %s", code, stderr)
+		}
+		return nil
+	})
+}
