@@ -72,7 +72,8 @@ check_ports() {
     local port
     for port in $((grpc + $1)) $((raft + $1)) $((gossip + $1)) $((http + $1)); do
         if taken "$port"; then
-            say "port $port on 127.0.0.1 is taken by another program; node n$1 needs it. Stop that program (ss -ltnp shows it)."
+            say "port $port on 127.0.0.1, which node n$1 needs, is taken by another program, or by a node whose $dir/ was deleted while it ran."
+            say "Stop that process; ss -ltnp 'sport = :$port' shows its pid."
             return 1
         fi
     done

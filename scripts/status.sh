@@ -12,6 +12,7 @@ for i in 1 2 3; do
         alive=$((alive + 1))
     else
         say "n$i  does not run"
+        check_ports "$i" || true
     fi
 done
 if [ "$alive" -eq 0 ]; then

@@ -5,7 +5,7 @@ set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 layout .keelstate 7400 7410 7420 7430
 
-build
+build node keelctl flights
 started=()
 # Called by the trap on failure.
 # shellcheck disable=SC2317
