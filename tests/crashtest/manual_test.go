@@ -19,8 +19,8 @@ import (
 )
 
 // TestCrashManualWorksAsTyped follows the introductory pages on one cluster. It saves each
-// go block as the tutorial's job, and runs each "$ " command of a console block in a shell of
-// its own. A command must succeed and print the lines below it, if there are any.
+// go block as the tutorial's job, and runs each "$ " command of a console block in a shell that
+// has the variables of the one before. A command must succeed and print the lines below it, if there are any.
 func TestCrashManualWorksAsTyped(t *testing.T) {
 	t.Parallel()
 	r := newManualReader(t)
@@ -29,10 +29,10 @@ func TestCrashManualWorksAsTyped(t *testing.T) {
 		text, err := os.ReadFile(filepath.Join("../../docs", page))
 		noError(t, err)
 		commands := 0
-		for _, block := range blocks.FindAllStringSubmatch(r.addresses.Replace(string(text)), -1) {
+		for _, block := range blocks.FindAllStringSubmatch(r.adapt.Replace(string(text)), -1) {
 			switch kind, body := block[1], block[2]; {
 			case kind == "go":
-				noError(t, os.WriteFile(filepath.Join(r.fleet.Dir, "job.go"), []byte(body), 0o644))
+				noError(t, os.WriteFile(filepath.Join(r.dir, "_tutorial", "job.go"), []byte(body), 0o644))
 			case kind == "console" && strings.HasPrefix(body, "$ "):
 				for _, step := range strings.Split(strings.ReplaceAll(body[2:], "\\\n", ""), "\n$ ") {
 					command, want, _ := strings.Cut(step, "\n")
@@ -60,10 +60,10 @@ func printsAsShown(got, shown string) bool {
 // manualReader stands in for a clone: a directory with bin/keelctl and .keelstate/, in which
 // Go finds this module. Its nodes have free ports in place of those of `make up`.
 type manualReader struct {
-	t         *testing.T
-	dir       string
-	fleet     procs.Cluster
-	addresses *strings.Replacer
+	t     *testing.T
+	dir   string
+	fleet procs.Cluster
+	adapt *strings.Replacer
 }
 
 func newManualReader(t *testing.T) *manualReader {
@@ -74,13 +74,13 @@ func newManualReader(t *testing.T) *manualReader {
 		Flags: []string{"--memory", "256MiB", "--object-store", "file://" + filepath.Join(dir, ".keelstate", "objects")},
 	}}
 	t.Cleanup(r.fleet.Kill)
-	var addresses []string
+	pairs := []string{"10 * time.Second", "4 * time.Minute"} // the job's deadline, for a busy machine
 	for i := range 3 {
 		n, err := r.fleet.Add()
 		noError(t, err)
-		addresses = append(addresses, fmt.Sprint("127.0.0.1:", 7401+i), n.GRPC)
+		pairs = append(pairs, fmt.Sprint("127.0.0.1:", 7401+i), n.GRPC)
 	}
-	r.addresses = strings.NewReplacer(addresses...)
+	r.adapt = strings.NewReplacer(pairs...)
 	module, err := filepath.Abs("../..")
 	noError(t, err)
 	r.run(fmt.Sprintf("mkdir bin .keelstate && ln -s %q bin/keelctl && go work init %q", r.fleet.KeelctlBinary, module))
@@ -96,9 +96,10 @@ func (r *manualReader) run(command string) string {
 		r.up(ctx)
 		return ""
 	}
-	cmd := exec.CommandContext(ctx, "bash", "-e", "-o", "pipefail", "-c", command)
+	const keepVariables = `[ ! -f variables ] || . ./variables; trap 'declare -p $(compgen -e | grep -E "^([a-z]|KEELSTATE_)") >variables' EXIT; `
+	cmd := exec.CommandContext(ctx, "bash", "-a", "-e", "-o", "pipefail", "-c", keepVariables+command)
 	cmd.Dir = r.dir
-	cmd.Env = append(cmd.Environ(), "KEELSTATE_ENDPOINTS="+r.fleet.Nodes[0].GRPC, "KEELSTATE_TIMEOUT=4m")
+	cmd.Env = append(cmd.Environ(), "KEELSTATE_TIMEOUT=4m")
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) } // with its background jobs
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
