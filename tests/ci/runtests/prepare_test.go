@@ -2,14 +2,18 @@ package main
 
 import (
 	"context"
+	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 )
 
 func TestPreparationRunsBesideEarlierStagesAndStopsBeforeItsOwn(t *testing.T) {
-	r, out := newRunner(t.TempDir(), options{})
+	dir := t.TempDir()
+	noError(t, syscall.Mkfifo(filepath.Join(dir, "pipe"), 0o600))
+	r, out := newRunner(dir, options{})
 	shell := func(script string) stage {
 		return stage{name: script, limit: 3 * time.Minute, run: func(ctx context.Context, r *runner) tally {
 			return r.check(ctx, script, script, "sh", "-c", script)
@@ -19,8 +23,8 @@ func TestPreparationRunsBesideEarlierStagesAndStopsBeforeItsOwn(t *testing.T) {
 	last.prepare = func(context.Context, *runner) [][]string {
 		return [][]string{{"false"}, {"sh", "-c", "echo $$ >pipe; exec sleep 600"}}
 	}
-	r.runStages(t.Context(), []stage{shell("mkfifo pipe"), shell(`cat pipe >pid && kill -0 "$(cat pid)"`), last})
-	if !strings.HasSuffix(out.String(), "\n3 passed, 0 failed, 0 skipped\n") {
+	r.runStages(t.Context(), []stage{shell(`cat pipe >pid && kill -0 "$(cat pid)"`), last})
+	if !strings.HasSuffix(out.String(), "\n2 passed, 0 failed, 0 skipped\n") {
 		t.Errorf("the report is\n%s", out)
 	}
 }
