@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/keelstate/keelstate/client/keeltest/cluster"
 )
@@ -29,14 +30,14 @@ func TestLostQuorumIsNamedAndInitIsNotAdvised(t *testing.T) {
 
 func TestStoppedEndpointPointsToTheOthers(t *testing.T) {
 	t.Parallel()
-	c := cluster.New(t, cluster.Options{Nodes: 1})
-	stopped := c.Endpoints()[0]
-	c.Stop(0)
-	c.Nodes().Eventually("the error names the flag", func() error { // a busy machine may not dial in time
-		code, _, stderr := keelctl(stopped, "scan", "k", "s", "--timeout", "300ms")
-		if code != exitUnavailable || !strings.Contains(stderr, stopped) || !strings.Contains(stderr, "--endpoints") {
-			return fmt.Errorf("exit %d: %s", code, stderr)
+	const stopped = "127.0.0.1:1"
+	for timeout := 250 * time.Millisecond; ; timeout *= 4 { // a busy machine may not dial in time
+		code, _, stderr := keelctl(stopped, "scan", "k", "s", "--timeout", timeout.String())
+		if code == exitUnavailable && strings.Contains(stderr, stopped) && strings.Contains(stderr, "--endpoints") {
+			return
 		}
-		return nil
-	})
+		if timeout > 10*time.Second {
+			t.Fatalf("exit %d: %s", code, stderr)
+		}
+	}
 }
