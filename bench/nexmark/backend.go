@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"iter"
-	"time"
 
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/engine/rocks"
@@ -54,16 +53,33 @@ func (b *backend) check(err error) {
 	}
 }
 
-// each yields the events, and lets the store adapt once a second, as a node does.
-func (b *backend) each(events []event) iter.Seq[*event] {
+// pace says after how many events the store does what a node does by the clock. Counting
+// events gives every setup the same steps at the same places, however fast it runs.
+type pace struct{ adapt, checkpoint int }
+
+// each yields the events. Without the flush of a checkpoint, a small state would never get
+// the next memtable, which is the first that a policy's choice applies to.
+func (b *backend) each(events []event, every pace) iter.Seq[*event] {
 	return func(yield func(*event) bool) {
-		for i, adapted := 0, time.Now(); i < len(events) && b.err == nil && yield(&events[i]); i++ {
-			if i%1024 == 0 && time.Since(adapted) > time.Second {
+		for done := 1; done <= len(events) && b.err == nil && yield(&events[done-1]); done++ {
+			if done%every.adapt == 0 {
 				b.check(b.store.Adapt())
-				adapted = time.Now()
+			}
+			if done%every.checkpoint == 0 {
+				b.check(b.store.Flush())
 			}
 		}
 	}
+}
+
+// switches turns merging off only where a node allows it. A store with that switch off copies
+// every batch, which would slow the baseline of queries that merge nothing.
+func (b *backend) switches(id engine.FamilyID) tuning.Switches {
+	s := b.setup.switches
+	if b.options[id].Merge == engine.MergeNone {
+		s.Merge = auto
+	}
+	return s
 }
 
 // handle is a state with integer keys.
@@ -88,7 +104,7 @@ func (b *backend) declare(d state.Declaration) handle {
 	d.ID, d.KeyType, d.CodecVersion = engine.FamilyID(len(b.options)), keygroup.Int64, 1
 	b.options = append(b.options, b.layout.FamilyOptions(&d))
 	b.check(b.store.EnsureFamily(d.ID, b.options[d.ID]))
-	b.check(b.store.Configure(func(engine.FamilyID) tuning.Switches { return b.setup.switches }))
+	b.check(b.store.Configure(b.switches))
 	// The memtable switch holds from the next memtable on.
 	var first engine.Batch
 	first.Delete(d.ID, []byte{0})

@@ -26,11 +26,12 @@ type event struct {
 }
 
 const (
-	eventsPerMs  = 10
-	categories   = 5
-	regions      = 6
-	openAuctions = 100
-	activePeople = 1000
+	eventsPerMs     = 10
+	eventsPerSecond = 1000 * eventsPerMs
+	categories      = 5
+	regions         = 6
+	openAuctions    = 100
+	activePeople    = 1000
 )
 
 // rowBytes are Nexmark's average sizes, by kind.

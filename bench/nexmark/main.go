@@ -1,135 +1,112 @@
-// Command nexmark measures the accelerations on one store with seven Nexmark queries, against
+// Command nexmark measures the accelerations on one store with Nexmark queries, against
 // Flink's default RocksDB options. Run it with make bench-engine.
 package main
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"log"
 	"os"
-	"runtime"
 	"slices"
 	"strings"
-	"time"
-
-	"github.com/keelstate/keelstate/internal/store/tuning"
 )
 
-// setup is a choice of accelerations.
-type setup struct {
-	name                   string
-	switches               tuning.Switches
-	batchJoins, ownOptions bool
+// options are the flags.
+type options struct {
+	events, rounds          int
+	seed                    uint64
+	pace                    pace
+	large, small            int64
+	tables, queries, setups string
+	dir                     string
 }
 
-// setups returns the baseline, the baseline with one acceleration each, and a node's defaults.
-func setups() []setup {
-	with := func(name string, change func(*setup)) setup {
-		s := setup{name: name, switches: tuning.Switches{Cache: tuning.Off, Memtable: tuning.SkipList, Filter: tuning.Off, Merge: tuning.Off}}
-		change(&s)
-		return s
-	}
-	const auto = ""
-	return []setup{
-		with("baseline", func(*setup) {}),
-		with("cache", func(s *setup) { s.switches.Cache = auto }),
-		with("join", func(s *setup) { s.batchJoins = true }),
-		with("memtable", func(s *setup) { s.switches.Memtable = auto }),
-		with("filter", func(s *setup) { s.switches.Filter = auto }),
-		with("merge", func(s *setup) { s.switches.Merge = auto }),
-		with("LZ4", func(s *setup) { s.switches.Compression = tuning.LZ4 }),
-		{name: "all", batchJoins: true, ownOptions: true},
-	}
-}
-
-// trial is one query with one amount of memory.
-type trial struct {
-	query
-	events []event
-	memory int64
-	dir    string
+// table is an amount of memory with the queries that it runs by default.
+type table struct {
+	name      string
+	memoryMiB int64
+	queries   string
 }
 
 func main() {
-	count := flag.Int("events", 100_000, "number of events")
-	seed := flag.Uint64("seed", 1, "seed of the generator")
-	rounds := flag.Int("rounds", 3, "rounds, of which the median is shown")
-	large := flag.Int64("large", 512, "MiB of memory in the first table")
-	small := flag.Int64("small", 8, "MiB of memory in the second table")
-	only := flag.String("queries", "", "such as Q4,Q9; default all")
-	dir := flag.String("dir", "", "where the stores go; default the temporary directory")
+	var o options
+	flag.IntVar(&o.events, "events", 250_000, "number of events")
+	flag.Uint64Var(&o.seed, "seed", 1, "seed of the generator")
+	flag.IntVar(&o.rounds, "rounds", 3, "rounds, of which the median, the lowest and the highest are shown")
+	flag.IntVar(&o.pace.adapt, "adapt", eventsPerSecond, "events between two steps of the adaptive policies")
+	flag.IntVar(&o.pace.checkpoint, "checkpoint", 5*eventsPerSecond, "events between two flushes of the store")
+	flag.Int64Var(&o.large, "large", 512, "MiB of memory in the table large")
+	flag.Int64Var(&o.small, "small", 8, "MiB of memory in the table small")
+	flag.StringVar(&o.tables, "tables", "large,small", "the tables to run")
+	flag.StringVar(&o.queries, "queries", "", "such as Q4,Q9, for each table; default "+hotQueries+" in large and "+growingQueries+" in small")
+	flag.StringVar(&o.setups, "setups", "", "columns beside the baseline, such as control,cache,all-cache,all; all-X is all without X, and by default only all-join of those runs")
+	flag.StringVar(&o.dir, "dir", "", "where the stores go; default the temporary directory")
 	flag.Parse()
-	chosen := slices.DeleteFunc(slices.Clone(queries), func(q query) bool { return *only != "" && !slices.Contains(strings.Split(*only, ","), q.name) })
-	if *count < 1 || *rounds < 1 || len(chosen) == 0 {
-		log.Fatal("-events and -rounds must be positive, and -queries among Q3, Q4, Q5, Q9, Q11, Q15 and Q20")
+	if err := o.run(os.Stdout, log.Default()); err != nil {
+		log.Fatal(err)
 	}
-	events := generate(*count, *seed)
-	for _, memory := range []int64{*large, *small} {
-		fmt.Printf("\n| %d MiB | state, MiB | baseline, events/s |", memory)
-		for _, s := range setups()[1:] {
-			fmt.Printf(" %s |", s.name)
+}
+
+// The default queries. Q4 is left out because it has the join of Q9, and Q3 because it
+// ignores the bids and is over too soon to be timed.
+const (
+	hotQueries     = "Q5,Q11,Q15"
+	growingQueries = "Q9,Q20"
+)
+
+func (o options) run(out io.Writer, progress *log.Logger) error {
+	if min(o.events, o.rounds, o.pace.adapt, o.pace.checkpoint) < 1 {
+		return errors.New("-events, -rounds, -adapt and -checkpoint must be positive")
+	}
+	tables, err := pick("-tables", o.tables, []table{{"large", o.large, hotQueries}, {"small", o.small, growingQueries}}, func(t table) string { return t.name })
+	if err != nil {
+		return err
+	}
+	columns, err := o.columns()
+	if err != nil {
+		return err
+	}
+	events := generate(o.events, o.seed)
+	for _, t := range tables {
+		chosen, err := pick("-queries", cmp.Or(o.queries, t.queries), queries, func(q query) string { return q.name })
+		if err != nil {
+			return err
 		}
-		fmt.Printf("\n|%s\n", strings.Repeat("---|", 2+len(setups())))
+		r := report{memoryMiB: t.memoryMiB, events: o.events, setups: columns}
 		for _, q := range chosen {
-			row, err := trial{q, events, memory << 20, *dir}.compare(*rounds)
+			measured, err := trial{q, events, o.pace, t.memoryMiB << 20, o.dir}.compare(columns, o.rounds, progress)
 			if err != nil {
-				log.Fatal(err)
+				return err
 			}
-			fmt.Println(row)
+			r.rows = append(r.rows, row{q.name, measured})
 		}
+		r.write(out)
 	}
+	return nil
 }
 
-// compare returns a row of the table.
-func (t trial) compare(rounds int) (string, error) {
-	var want result
-	t.reference(t.events, &want)
-	all := setups()
-	seconds, sizes := make([][]float64, len(all)), make([]uint64, len(all))
-	for range rounds {
-		for i, s := range all {
-			if s.name == "join" && !t.joins {
-				continue
-			}
-			took, size, err := t.run(s, want)
-			if err != nil {
-				return "", fmt.Errorf("%s with %s: %w", t.name, s.name, err)
-			}
-			seconds[i], sizes[i] = append(seconds[i], took.Seconds()), size
-		}
+func (o options) columns() ([]setup, error) {
+	if o.setups == "" {
+		return slices.DeleteFunc(setups(), func(s setup) bool { return s.optional }), nil
 	}
-	median := func(i int) float64 { return slices.Sorted(slices.Values(seconds[i]))[rounds/2] }
-	row := fmt.Sprintf("| %s | %.1f | %.0f |", t.name, float64(sizes[0])/(1<<20), float64(len(t.events))/median(0))
-	for i := 1; i < len(all); i++ {
-		if seconds[i] != nil {
-			row += fmt.Sprintf(" %.2f", median(0)/median(i))
-		}
-		row += " |"
-	}
-	return row, nil
+	return pick("-setups", baseline+","+o.setups, setups(), func(s setup) string { return s.name })
 }
 
-// run times the query and the flush that a checkpoint would need, and returns the size on disk.
-func (t trial) run(s setup, want result) (took time.Duration, size uint64, err error) {
-	dir, err := os.MkdirTemp(t.dir, "nexmark-")
-	if err != nil {
-		return 0, 0, err
+// pick returns the items that a flag's list names, in their own order.
+func pick[T any](flagName, list string, items []T, name func(T) string) (picked []T, err error) {
+	wanted, known := strings.Split(list, ","), []string{}
+	for _, item := range items {
+		if known = append(known, name(item)); slices.Contains(wanted, name(item)) {
+			picked = append(picked, item)
+		}
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	b, err := openBackend(dir, s, t.memory)
-	if err != nil {
-		return 0, 0, err
+	for _, w := range wanted {
+		if !slices.Contains(known, w) {
+			return nil, fmt.Errorf("%s: unknown name %q; use some of %s", flagName, w, strings.Join(known, ","))
+		}
 	}
-	var got result
-	process := t.prepare(b, &got)
-	runtime.GC()
-	start := time.Now()
-	process(b.each(t.events))
-	b.check(b.store.Flush())
-	took, size = time.Since(start), b.store.Stats().DiskBytes
-	if got != want {
-		b.check(fmt.Errorf("the result is %+v, and %+v in memory", got, want))
-	}
-	return took, size, b.close()
+	return picked, nil
 }

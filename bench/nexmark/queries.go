@@ -14,24 +14,40 @@ func (r *result) add(a, b, c int64) {
 	r.rows, r.hash = r.rows+1, r.hash+maphash.Comparable(hashSeed, [3]int64{a, b, c})
 }
 
+// A trait of a query is something that an acceleration needs to have an effect.
+type trait uint8
+
+const (
+	joins trait = 1 << iota
+	// pointStates are states other than maps. Only they can use a hash memtable.
+	pointStates
+	// reducingStates have a merge operator.
+	reducingStates
+	// growingState keeps rows, so that reads go to files. The other queries keep some counters,
+	// which stay in the memtable and the block cache.
+	growingState
+)
+
 // A query declares its states and returns the function that is timed.
 type query struct {
 	name      string
-	joins     bool
+	traits    trait
 	prepare   func(*backend, *result) job
 	reference func([]event, *result)
 }
 
+func (q query) has(t trait) bool { return q.traits&t == t }
+
 type job func(iter.Seq[*event])
 
 var queries = []query{
-	{"Q3", true, localSellers, localSellersInMemory},
-	{"Q4", true, categoryPrices, categoryPricesInMemory},
-	{"Q5", false, hotItems, hotItemsInMemory},
-	{"Q9", true, winningBids, winningBidsInMemory},
-	{"Q11", false, userSessions, userSessionsInMemory},
-	{"Q15", false, biddingReport, biddingReportInMemory},
-	{"Q20", true, expandedBids, expandedBidsInMemory},
+	{"Q3", joins | growingState, localSellers, localSellersInMemory},
+	{"Q4", joins | growingState | pointStates | reducingStates, categoryPrices, categoryPricesInMemory},
+	{"Q5", pointStates | reducingStates, hotItems, hotItemsInMemory},
+	{"Q9", joins | growingState | pointStates, winningBids, winningBidsInMemory},
+	{"Q11", pointStates | reducingStates, userSessions, userSessionsInMemory},
+	{"Q15", pointStates | reducingStates, biddingReport, biddingReportInMemory},
+	{"Q20", joins | growingState, expandedBids, expandedBidsInMemory},
 }
 
 const (
