@@ -1,5 +1,5 @@
-// Command peers compares Keelstate with etcd and NATS JetStream: three nodes each on this
-// machine, one system at a time, in alternating rounds. Run it with make bench-peers.
+// Command peers compares Keelstate with etcd, NATS JetStream and Valkey: three nodes each on
+// this machine, one system at a time, in alternating rounds. Run it with make bench-peers.
 package main
 
 import (
@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/signal"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -31,61 +32,67 @@ type workload struct {
 
 var workloads = []workload{{write, 1}, {write, 64}, {write, 256}, {batch, 64}, {read, 64}, {read, 256}}
 
-// rounds has one value per round.
-type rounds struct{ perSecond, p99ms []float64 }
+func mostClients() (most int) {
+	for _, w := range workloads {
+		most = max(most, w.clients)
+	}
+	return most
+}
 
-type results map[workload]*rounds
+type measurement struct {
+	perSecond, p99ms float64
+	perCall          costs
+}
+
+// rounds has one measurement per round.
+type rounds []measurement
+
+func (r rounds) median(of func(measurement) float64) float64 {
+	values := make([]float64, len(r))
+	for i, m := range r {
+		values[i] = of(m)
+	}
+	slices.Sort(values)
+	return values[len(values)/2]
+}
+
+func (r rounds) perSecond() float64 {
+	return r.median(func(m measurement) float64 { return m.perSecond })
+}
+func (r rounds) p99ms() float64 { return r.median(func(m measurement) float64 { return m.p99ms }) }
 
 func main() {
 	count := flag.Int("rounds", 3, "rounds, of which the median is shown")
 	each := flag.Duration("time", 2*time.Second, "length of one measurement")
+	names := flag.String("systems", strings.Join(entrantNames(), ","), "the systems to run")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := compare(ctx, *count, *each)
+	err := compare(ctx, strings.Split(*names, ","), *count, *each)
 	if stop(); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func compare(ctx context.Context, count int, each time.Duration) error {
+func compare(ctx context.Context, names []string, count int, each time.Duration) error {
 	if count < 1 || each <= 0 {
 		return errors.New("-rounds and -time must be positive")
 	}
-	// etcd and NATS have one Raft group. Four shards are the default.
-	starts := []starter{keelstateWith("4"), keelstateWith("1"), startEtcd, startNATS}
-	all := []results{{}, {}, {}, {}}
+	all, err := choose(names)
+	if err != nil {
+		return err
+	}
 	for round := range count {
-		for i := range starts {
-			i = (i + round) % len(starts)
-			if err := runRound(ctx, starts[i], each, all[i]); err != nil {
+		for i := range all {
+			if err := runRound(ctx, all[(i+round)%len(all)], each); err != nil {
 				return err
 			}
 		}
 	}
-	printTable("4 shards", all[0], all[2:])
-	printTable("1 shard", all[1], all[2:])
+	printTables(all)
 	return os.WriteFile(".bench/peers.svg", plot(all), 0o644)
 }
 
-func printTable(title string, keelstate results, peers []results) {
-	fmt.Println("\n| " + title + " | clients | calls/s | p99, ms | against etcd | its p99 | against NATS | its p99 |\n|---|---|---|---|---|---|---|---|")
-	for _, w := range workloads {
-		own := keelstate[w]
-		fmt.Printf("| %s | %d | %.0f | %.1f |", w.name, w.clients, median(own.perSecond), median(own.p99ms))
-		for _, peer := range peers {
-			if r := peer[w]; r != nil {
-				fmt.Printf(" %.1fx | %.1f |", median(own.perSecond)/median(r.perSecond), median(r.p99ms))
-			} else {
-				fmt.Print(" | |")
-			}
-		}
-		fmt.Println()
-	}
-}
-
-func median(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
-
-func runRound(ctx context.Context, start starter, each time.Duration, into results) (err error) {
+func runRound(ctx context.Context, e *entrant, each time.Duration) (err error) {
 	s := &system{}
 	if s.dir, err = os.MkdirTemp(".bench", "peers-"); err != nil {
 		return err
@@ -93,39 +100,57 @@ func runRound(ctx context.Context, start starter, each time.Duration, into resul
 	defer func() { err = errors.Join(err, s.close()) }()
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute+time.Duration(len(workloads))*each)
 	defer cancel()
-	if err := start(ctx, s); err != nil {
-		return fmt.Errorf("starting %s: %w", s.name, err)
+	if err := e.start(ctx, s); err != nil {
+		return fmt.Errorf("starting %s: %w", e.name, err)
 	}
 	for first := 0; first < keyCount && s.calls[read] != nil; first += batchSize {
 		if err := s.calls[batch](ctx, first); err != nil {
-			return fmt.Errorf("filling %s: %w", s.name, err)
+			return fmt.Errorf("filling %s: %w", e.name, err)
 		}
 	}
 	for _, w := range workloads {
 		if s.calls[w.name] == nil {
 			continue
 		}
-		perSecond, p99, err := measure(ctx, s.calls[w.name], w.clients, each)
+		m, err := s.measureWithCosts(ctx, w, each)
 		if err != nil {
-			return fmt.Errorf("%s of %s: %w", w.name, s.name, err)
+			return fmt.Errorf("%s of %s: %w", w.name, e.name, err)
 		}
-		log.Printf("%-11s %-17s %3d clients: %6.0f calls/s, p99 %.1f ms", s.name, w.name, w.clients, perSecond, p99)
-		if into[w] == nil {
-			into[w] = &rounds{}
-		}
-		into[w].perSecond, into[w].p99ms = append(into[w].perSecond, perSecond), append(into[w].p99ms, p99)
+		log.Printf("%-11s %-17s %3d clients: %6.0f calls/s, p99 %.1f ms", e.name, w.name, w.clients, m.perSecond, m.p99ms)
+		e.results[w] = append(e.results[w], m)
 	}
 	return nil
 }
 
-// measure counts the calls that end within the time. Each client has one in flight.
-func measure(ctx context.Context, f call, clients int, each time.Duration) (perSecond, p99ms float64, err error) {
+// measureWithCosts reads the counters while no call is in flight, so that reading them does
+// not disturb the timing. They cover all calls, also those of the warm-up.
+func (s *system) measureWithCosts(ctx context.Context, w workload, each time.Duration) (measurement, error) {
+	first, err := readCosts(ctx, s.counted)
+	if err != nil {
+		return measurement{}, err
+	}
+	before, err := readCosts(ctx, s.counted)
+	if err != nil {
+		return measurement{}, err
+	}
+	m, calls, err := measure(ctx, s.calls[w.name], w.clients, each)
+	if err != nil {
+		return m, err
+	}
+	after, err := readCosts(ctx, s.counted)
+	m.perCall = perCall(first, before, after, calls)
+	return m, err
+}
+
+// measure rates the calls that end within the time, and counts all. Each client has one in flight.
+func measure(ctx context.Context, f call, clients int, each time.Duration) (m measurement, calls int, err error) {
 	from := time.Now().Add(warmUp)
-	took := make([][]time.Duration, clients)
+	took, made := make([][]time.Duration, clients), make([]int, clients)
 	g, ctx := errgroup.WithContext(ctx)
 	for i := range took {
 		g.Go(func() error {
 			for {
+				made[i]++
 				start := time.Now()
 				if err := f(ctx, rand.IntN(keyCount)); err != nil || time.Since(from) > each {
 					return err
@@ -137,11 +162,14 @@ func measure(ctx context.Context, f call, clients int, each time.Duration) (perS
 		})
 	}
 	if err := g.Wait(); err != nil {
-		return 0, 0, err
+		return m, 0, err
 	}
 	sorted := slices.Sorted(slices.Values(slices.Concat(took...)))
 	if len(sorted) == 0 {
-		return 0, 0, errors.New("no call ended in time; raise -time")
+		return m, 0, errors.New("no call ended in time; raise -time")
 	}
-	return float64(len(sorted)) / each.Seconds(), sorted[len(sorted)*99/100].Seconds() * 1000, nil
+	for _, n := range made {
+		calls += n
+	}
+	return measurement{perSecond: float64(len(sorted)) / each.Seconds(), p99ms: sorted[len(sorted)*99/100].Seconds() * 1000}, calls, nil
 }

@@ -6,24 +6,23 @@ import (
 )
 
 // plot draws the calls per second as SVG, with one group of bars for each workload.
-func plot(all []results) []byte {
+func plot(all []*entrant) []byte {
 	const left, width, bar, gap = 230, 400, 18, 14
-	names, colors := []string{"Keelstate, 4 shards", "Keelstate, 1 shard", "etcd", "NATS"}, []string{"#0b6e99", "#5fb3d6", "#9aa5b1", "#d9a441"}
 	var body strings.Builder
 	y := 44
 	for _, w := range workloads {
 		fmt.Fprintf(&body, "<text x='16' y='%d'>%s, %d in flight</text>\n", y+13, w.name, w.clients)
 		rates, most := make([]float64, len(all)), 0.0
-		for i, system := range all {
-			if system[w] != nil {
-				rates[i] = median(system[w].perSecond)
+		for i, e := range all {
+			if r := e.results[w]; r != nil {
+				rates[i] = r.perSecond()
 				most = max(most, rates[i])
 			}
 		}
 		for i, rate := range rates {
 			if length := width * rate / most; rate > 0 {
 				fmt.Fprintf(&body, "<rect x='%d' y='%d' width='%.0f' height='%d' fill='%s'/><text x='%.0f' y='%d'>%s: %.0f</text>\n",
-					left, y, length, bar-2, colors[i], left+length+6, y+13, names[i], rate)
+					left, y, length, bar-2, all[i].color, left+length+6, y+13, all[i].title, rate)
 				y += bar
 			}
 		}

@@ -35,9 +35,11 @@ type starter func(context.Context, *system) error
 
 // system is a running cluster with its client.
 type system struct {
-	name, dir string
-	calls     map[string]call
-	cleanups  []func()
+	dir   string
+	calls map[string]call
+	// counted are the nodes whose costs are reported.
+	counted  []*procs.Node
+	cleanups []func()
 }
 
 var (
@@ -54,8 +56,11 @@ func (s *system) close() error {
 	return os.RemoveAll(s.dir)
 }
 
+// built is where make bench-peers puts the tools of go.mod.
+func built(program string) string { return filepath.Join(".bench", "peers", program) }
+
 func (s *system) spawn(ctx context.Context, program, listens string, args ...string) error {
-	p, err := procs.StartLogged(exec.Command(filepath.Join(".bench", "peers", program), args...), filepath.Join(s.dir, listens+".log"))
+	p, err := procs.StartLogged(exec.Command(program, args...), filepath.Join(s.dir, listens+".log"))
 	if err != nil {
 		return err
 	}
@@ -63,8 +68,8 @@ func (s *system) spawn(ctx context.Context, program, listens string, args ...str
 	return p.WaitListening(ctx, listens)
 }
 
-// untilElected repeats f while a new cluster has no leader.
-func untilElected(ctx context.Context, f func(context.Context) error) error {
+// untilReady repeats f while a new cluster has no leader or lacks replicas.
+func untilReady(ctx context.Context, f func(context.Context) error) error {
 	for {
 		attempt, cancel := context.WithTimeout(ctx, time.Second)
 		err := f(attempt)
@@ -83,13 +88,14 @@ func keelstateWith(shards string) starter {
 
 func startKeelstate(ctx context.Context, s *system, shards string) error {
 	c := &procs.Cluster{Dir: s.dir, NodeBinary: "bin/keelstate-node", KeelctlBinary: "bin/keelctl"}
-	s.name, s.cleanups = "Keelstate/"+shards, append(s.cleanups, c.Kill)
+	s.cleanups = append(s.cleanups, c.Kill)
 	if err := c.Grow(ctx, nodes); err != nil {
 		return err
 	}
 	if err := c.Init(ctx, "--shards", shards); err != nil {
 		return err
 	}
+	s.counted = c.Nodes
 	client, err := keel.Open(ctx, c.Endpoints())
 	if err != nil {
 		return err
@@ -121,7 +127,6 @@ func startKeelstate(ctx context.Context, s *system, shards string) error {
 }
 
 func startEtcd(ctx context.Context, s *system) error {
-	s.name = "etcd"
 	addrs, err := procs.FreeAddrs(2 * nodes)
 	if err != nil {
 		return err
@@ -129,7 +134,7 @@ func startEtcd(ctx context.Context, s *system) error {
 	members := fmt.Sprintf("n0=http://%s,n1=http://%s,n2=http://%s", addrs[nodes], addrs[nodes+1], addrs[nodes+2])
 	for i := range nodes {
 		name, clients, peers := fmt.Sprint("n", i), "http://"+addrs[i], "http://"+addrs[nodes+i]
-		err := s.spawn(ctx, "server", addrs[i], "--name", name, "--data-dir", filepath.Join(s.dir, name), "--initial-cluster", members, "--log-level", "error",
+		err := s.spawn(ctx, built("server"), addrs[i], "--name", name, "--data-dir", filepath.Join(s.dir, name), "--initial-cluster", members, "--log-level", "error",
 			"--listen-client-urls", clients, "--advertise-client-urls", clients, "--listen-peer-urls", peers, "--initial-advertise-peer-urls", peers)
 		if err != nil {
 			return err
@@ -141,7 +146,7 @@ func startEtcd(ctx context.Context, s *system) error {
 	}
 	s.cleanups = append(s.cleanups, func() { _ = client.Close() }) // the cluster is discarded next
 	s.calls = etcdCalls(client)
-	return untilElected(ctx, func(ctx context.Context) error {
+	return untilReady(ctx, func(ctx context.Context) error {
 		for _, addr := range addrs[:nodes] {
 			if st, err := client.Status(ctx, addr); err == nil && st.Leader == st.Header.MemberId {
 				client.SetEndpoints(addr)
@@ -179,7 +184,6 @@ func etcdCalls(client *etcd.Client) map[string]call {
 
 // startNATS offers only writes: its key-value store has no batch and no linearizable read.
 func startNATS(ctx context.Context, s *system) error {
-	s.name = "NATS"
 	addrs, err := procs.FreeAddrs(2 * nodes)
 	if err != nil {
 		return err
@@ -191,12 +195,12 @@ func startNATS(ctx context.Context, s *system) error {
 		if err := os.WriteFile(dir+".conf", []byte(config), 0o600); err != nil {
 			return err
 		}
-		if err := s.spawn(ctx, "nats-server", addrs[i], "-c", dir+".conf"); err != nil {
+		if err := s.spawn(ctx, built("nats-server"), addrs[i], "-c", dir+".conf"); err != nil {
 			return err
 		}
 	}
 	at := 0
-	return untilElected(ctx, func(ctx context.Context) error {
+	return untilReady(ctx, func(ctx context.Context) error {
 		kv, leader, err := s.openBucket(ctx, addrs[at])
 		if err != nil {
 			return err
