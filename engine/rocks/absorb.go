@@ -38,6 +38,7 @@ func (s *Store) clip(ctx context.Context, ids []engine.FamilyID, lo, hi []byte) 
 	if err := s.noViews(); err != nil {
 		return err
 	}
+	defer s.holdMerges()()
 	defer s.cancelWith(ctx)()
 	for _, id := range ids {
 		if err := ctx.Err(); err != nil {

@@ -25,6 +25,7 @@ func (s *Store) DropExpired(ctx context.Context, id engine.FamilyID) error {
 		return err
 	}
 	defer s.gate.leave()
+	defer s.holdMerges()()
 	defer s.cancelWith(ctx)()
 	live, release := s.holdFamilies()
 	defer release()

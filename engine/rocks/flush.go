@@ -71,6 +71,7 @@ func (s *Store) checkFlushed() error {
 
 // compact flushes and then rewrites the files of every family.
 func (s *Store) compact() error {
+	defer s.holdMerges()()
 	if err := s.flush(); err != nil {
 		return err
 	}

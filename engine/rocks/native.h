@@ -47,6 +47,7 @@ typedef struct {
   uint8_t merge;
   uint8_t group_width;  // 0: the family has no prefix
   uint8_t filter;       // FilterMode
+  uint8_t compact_deletions;
 } ks_family_options;
 
 int64_t ks_live_objects(void);
@@ -89,7 +90,7 @@ typedef struct {
   uint64_t gets, prefix_scans, absent, ordered_scans;
 } ks_usage;
 ks_usage ks_family_take_usage(ks_family* f);
-// Whether the newest memtable is a hash table.
+// Whether the newest memtable is a hash table, or becomes one with its first write.
 int ks_family_is_hashed(ks_family* f);
 // One line per file: level, raw bytes, data bytes, filter bytes, codec. The caller frees it.
 ks_status ks_family_tables(ks_family* f, char** text);
@@ -116,10 +117,11 @@ enum {
 };
 
 // What a scan call filled: count entries in used bytes, each as key length u32,
-// value length u32, key, value. If need is not 0 the next entry needs a buffer
-// of that size and nothing was filled.
+// value length u32, rows skipped before it u32, key, value. If need is not 0 the next entry
+// needs a buffer of that size and nothing was filled. skipped adds up the deleted and
+// overwritten rows of the block, with those between the last entry and the end of the scan.
 typedef struct {
-  size_t used, count, need;
+  size_t used, count, need, skipped;
 } ks_block;
 
 // Starts a scan and fills the first block. *out is NULL if the scan is over,
@@ -134,6 +136,13 @@ void ks_iter_free(ks_iter* it);
 ks_status ks_flush(ks_store* s, ks_family** families, size_t n);
 // Rewrites the files of a family. It flushes nothing.
 ks_status ks_compact(ks_store* s, ks_family* f);
+
+// Whether a batch has named the family since the last call.
+int ks_family_take_written(ks_family* f);
+// Rewrites runs of small neighbouring files as one file each.
+ks_status ks_merge_small_files(ks_store* s, ks_family* f);
+// The number of range deletions that were written since a flush last began.
+uint64_t ks_range_deletions(ks_store* s);
 
 // The keys in [lo, hi), or from lo on if has_hi is 0.
 typedef struct {

@@ -82,6 +82,7 @@ class Watch : public rocksdb::EventListener {
   void AwaitCompaction(std::chrono::milliseconds atMost);
 
   std::atomic<uint64_t> last_flush_micros{0};
+  std::atomic<uint64_t> range_deletions{0};  // see ks_range_deletions
   std::atomic<rocksdb::DB*> db{nullptr};  // once it is open
 
  private:
@@ -106,6 +107,7 @@ struct ks_family : keelstate::Counted {
   ks_family_options options;
   const std::shared_ptr<keelstate::Switches> switches = std::make_shared<keelstate::Switches>();
   mutable std::atomic<uint64_t> gets{0}, prefix_scans{0}, absent{0}, ordered_scans{0};  // see ks_usage
+  mutable std::atomic<bool> written{true};  // see ks_family_take_written
   // Both are borrowed from grocksdb.
   rocksdb::DB* db = nullptr;
   rocksdb::ColumnFamilyHandle* handle = nullptr;

@@ -1,8 +1,6 @@
-// Prefix transform, memtables, filters and tables of a family.
+// Prefix transform, filters and tables of a family.
 
 #include "native_parts.h"
-
-#include <algorithm>
 
 #include "rocksdb/cache.h"
 #include "rocksdb/filter_policy.h"
@@ -41,34 +39,6 @@ class Prefix : public rocksdb::SliceTransform {
  private:
   const size_t width_;
   const std::string name_;
-};
-
-class Memtables : public rocksdb::MemTableRepFactory {
- public:
-  Memtables(std::shared_ptr<Switches> switches, size_t buckets)
-      : switches_(std::move(switches)),
-        hash_(rocksdb::NewHashLinkListRepFactory(buckets, 0, 0, false)) {}
-
-  using MemTableRepFactory::CreateMemTableRep;
-  rocksdb::MemTableRep* CreateMemTableRep(const rocksdb::MemTableRep::KeyComparator& cmp,
-                                          rocksdb::Allocator* allocator, const rocksdb::SliceTransform* prefix,
-                                          rocksdb::Logger* logger) override {
-    const bool hashed = prefix != nullptr && switches_->use.load(std::memory_order_relaxed) == kPoint;
-    switches_->hashed.store(hashed);
-    if (hashed) {
-      return hash_->CreateMemTableRep(cmp, allocator, prefix, logger);
-    }
-    return skip_.CreateMemTableRep(cmp, allocator, prefix, logger);
-  }
-  const char* Name() const override { return "keelstate.memtables.v1"; }
-  // What both kinds can do: one writer, no check for duplicates.
-  bool IsInsertConcurrentlySupported() const override { return false; }
-  bool CanHandleDuplicatedKey() const override { return false; }
-
- private:
-  std::shared_ptr<Switches> switches_;
-  rocksdb::SkipListFactory skip_;
-  std::unique_ptr<rocksdb::MemTableRepFactory> hash_;
 };
 
 // Filters delegates to the built-in Bloom filter, whose files it can read
@@ -141,13 +111,6 @@ class Tables : public rocksdb::TableFactory {
 
 std::shared_ptr<const rocksdb::SliceTransform> NewPrefix(size_t group_width) {
   return std::make_shared<Prefix>(group_width);
-}
-
-std::shared_ptr<rocksdb::MemTableRepFactory> NewMemtables(std::shared_ptr<Switches> switches, size_t buffer_bytes) {
-  // 1/64 of the buffer for the bucket array, so that many small families stay
-  // small.
-  size_t buckets = std::min<size_t>(std::max<size_t>(buffer_bytes / 512, 512), 1 << 16);
-  return std::make_shared<Memtables>(std::move(switches), buckets);
 }
 
 std::shared_ptr<rocksdb::TableFactory> NewTables(std::shared_ptr<Switches> switches,

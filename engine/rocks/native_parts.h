@@ -3,6 +3,7 @@
 
 #include <atomic>
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <string>
 #include <vector>
@@ -16,7 +17,7 @@
 namespace keelstate {
 
 // Numbers of engine.Use.
-enum Use : uint8_t { kScanned = 0, kPoint = 1 };
+enum Use : uint8_t { kScanned = 0, kPoint = 1, kUndecided = 2 /* a memtable without entries */ };
 
 // Numbers of rocks.FilterMode.
 enum FilterMode : uint8_t { kFilterNone = 0, kFilterWholeKey = 1, kFilterPrefix = 2, kFilterUpper = 3 };
@@ -39,7 +40,7 @@ struct Switches {
   std::atomic<uint8_t> use{kScanned};
   std::atomic<uint8_t> filter{kFilterNone};
   std::atomic<uint64_t> horizon{0};  // see engine.Expirer
-  std::atomic<bool> hashed{false};   // what the memtable factory chose last
+  std::atomic<uint8_t> newest{kScanned};  // the use that the newest memtable was made for
 };
 
 // PrefixLength is the length of the prefix of a key: the group bytes and the
@@ -50,8 +51,8 @@ size_t PrefixLength(const char* key, size_t len, size_t group_width, bool* termi
 
 std::shared_ptr<const rocksdb::SliceTransform> NewPrefix(size_t group_width);
 
-// The memtable of a family: a hash linked list while switches->use is kPoint,
-// else a skip list.
+// The memtable of a family: a hash linked list if switches->use is kPoint at its first
+// write, else a skip list.
 std::shared_ptr<rocksdb::MemTableRepFactory> NewMemtables(std::shared_ptr<Switches> switches, size_t buffer_bytes);
 
 // Block-based tables with the options o; switches->filter decides per SST

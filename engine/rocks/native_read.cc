@@ -2,9 +2,11 @@
 
 #include <malloc.h>
 
+#include <algorithm>
 #include <deque>
 
 #include "native_internal.h"
+#include "rocksdb/perf_context.h"
 
 using namespace keelstate;
 using rocksdb::PinnableSlice;
@@ -16,6 +18,9 @@ struct ks_iter : Counted {
   std::string lo, hi;
   Slice lower, upper;
   bool reverse = false, keys_only = false;
+  // The current entry was handed out. The step from it is put off, because it may be long.
+  bool taken = false;
+  uint64_t skipped = 0;  // rows before the current entry
   std::unique_ptr<rocksdb::Iterator> it;
 };
 
@@ -66,14 +71,33 @@ bool SamePrefix(const Family& f, const ks_iter& it, bool has_hi) {
   return terminated && it.hi.size() > n && it.hi.compare(0, n, it.lo, 0, n) == 0;
 }
 
+// A block ends after a step over so many rows, since its reader may want no more.
+constexpr uint64_t kLongStep = 32;
+
+// Rows counts the deleted and overwritten rows that this thread's iterators have met.
+uint64_t Rows(const rocksdb::PerfContext& perf) {
+  return perf.internal_key_skipped_count + perf.internal_delete_skipped_count;
+}
+
 ks_status Fill(ks_iter* it, char* buf, size_t cap, size_t max_entries, ks_block* b, int* done) {
-  *b = ks_block{0, 0, 0};
+  *b = ks_block{0, 0, 0, 0};
   *done = 0;
-  for (; it->it->Valid(); it->reverse ? it->it->Prev() : it->it->Next()) {
-    if (b->count == max_entries) return OK();
+  const rocksdb::PerfContext& perf = *rocksdb::get_perf_context();
+  while (b->count < max_entries) {
+    if (it->taken) {
+      const uint64_t before = Rows(perf) + 1;  // the entry that it leaves counts too
+      it->reverse ? it->it->Prev() : it->it->Next();
+      it->taken = false;
+      it->skipped = std::max(Rows(perf), before) - before;
+    }
+    if (!it->it->Valid()) {
+      b->skipped += it->skipped;
+      *done = 1;
+      return FromRocks(it->it->status());
+    }
     Slice key = it->it->key(), value;
     if (!it->keys_only) value = it->it->value();
-    size_t need = 8 + key.size() + value.size();
+    size_t need = 12 + key.size() + value.size();
     if (b->used + need > cap) {
       if (b->count == 0) b->need = need;
       return OK();
@@ -81,13 +105,16 @@ ks_status Fill(ks_iter* it, char* buf, size_t cap, size_t max_entries, ks_block*
     char* p = buf + b->used;
     PutU32(p, key.size());
     PutU32(p + 4, value.size());
-    std::memcpy(p + 8, key.data(), key.size());
-    if (value.size() > 0) std::memcpy(p + 8 + key.size(), value.data(), value.size());
+    PutU32(p + 8, std::min<uint64_t>(it->skipped, INT32_MAX));
+    std::memcpy(p + 12, key.data(), key.size());
+    if (value.size() > 0) std::memcpy(p + 12 + key.size(), value.data(), value.size());
     b->used += need;
     b->count++;
+    b->skipped += it->skipped;
+    it->taken = true;
+    if (it->skipped >= kLongStep) break;
   }
-  *done = 1;
-  return FromRocks(it->it->status());
+  return OK();
 }
 
 void Position(const Family& f, rocksdb_snapshot_t* v, bool has_hi, ks_iter* it) {
@@ -100,11 +127,14 @@ void Position(const Family& f, rocksdb_snapshot_t* v, bool has_hi, ks_iter* it) 
   // The prefix iterator of a hash memtable cannot go back.
   ro.total_order_seek = it->reverse || !SamePrefix(f, *it, has_hi);
   it->it.reset(f.db->NewIterator(ro, f.handle));
+  const rocksdb::PerfContext& perf = *rocksdb::get_perf_context();
+  const uint64_t before = Rows(perf);
   if (it->reverse) {
     it->it->SeekToLast();
   } else {
     it->it->Seek(it->lower);
   }
+  it->skipped = Rows(perf) - before;
   (ro.total_order_seek ? f.ordered_scans : f.prefix_scans)++;
   if (!ro.total_order_seek && !it->it->Valid()) f.absent++;
 }

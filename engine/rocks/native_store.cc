@@ -12,6 +12,7 @@
 #include "native_internal.h"
 #include "rocksdb/convenience.h"
 #include "rocksdb/file_checksum.h"
+#include "rocksdb/utilities/table_properties_collectors.h"
 #include "rocksdb/write_batch.h"
 #if ROCKSDB_MAJOR >= 9
 #include "rocksdb/advanced_cache.h"
@@ -35,7 +36,10 @@ static int64_t NowMicros() {
   return duration_cast<microseconds>(steady_clock::now().time_since_epoch()).count();
 }
 
-void Watch::OnFlushBegin(rocksdb::DB*, const rocksdb::FlushJobInfo&) { begun_.store(NowMicros()); }
+void Watch::OnFlushBegin(rocksdb::DB*, const rocksdb::FlushJobInfo&) {
+  begun_.store(NowMicros());
+  range_deletions.store(0);
+}
 
 void Watch::OnFlushCompleted(rocksdb::DB*, const rocksdb::FlushJobInfo&) {
   last_flush_micros.store(static_cast<uint64_t>(std::max<int64_t>(NowMicros() - begun_.load(), 1)));
@@ -103,6 +107,9 @@ ks_status Watch::Error() {
   std::lock_guard<std::mutex> lock(mu_);
   return MakeStatus(KS_ROCKSDB, error_);
 }
+
+// A file is compacted if so many of so many entries in a row are deletions.
+static const size_t kDeletionsInWindow = 2048, kDeletionWindow = 4096;
 
 static ks_status BadBatch(const char* what) { return MakeStatus(KS_INVALID, std::string("packed batch: ") + what); }
 
@@ -177,8 +184,10 @@ static ks_status Build(ks_store* s, const char* p, size_t n, rocksdb::WriteBatch
       auto it = s->families.find(id);
       if (it == s->families.end()) return MakeStatus(KS_NO_FAMILY, "family " + std::to_string(id));
       f = it->second;
+      f->written.store(true, std::memory_order_relaxed);
       last = id;
     }
+    if (kind == 3) s->watch->range_deletions++;
     ks_status st = AddOperation(batch, *f, kind, key, value);
     if (st.code != KS_OK) return st;
   }
@@ -257,6 +266,11 @@ ks_family* ks_family_new(ks_driver* d, ks_family_options fo, void* options) {
   if (fo.group_width != 0) o.prefix_extractor = NewPrefix(fo.group_width);
   o.merge_operator = NewMerge(fo.merge);
   if (fo.id != 0) o.compaction_filter_factory = NewExpiryFilters(f->switches);
+  // RocksDB compacts by size alone, and tombstones are small.
+  if (fo.id != 0 && fo.compact_deletions) {
+    o.table_properties_collector_factories.push_back(
+        rocksdb::NewCompactOnDeletionCollectorFactory(kDeletionWindow, kDeletionsInWindow));
+  }
   o.memtable_factory = NewMemtables(f->switches, o.write_buffer_size);
   o.table_factory = NewTables(f->switches, d->cache, *o.table_factory->GetOptions<rocksdb::BlockBasedTableOptions>());
   return f;

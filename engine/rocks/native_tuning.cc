@@ -11,7 +11,10 @@ ks_usage ks_family_take_usage(ks_family* f) {
   return ks_usage{f->gets.exchange(0), f->prefix_scans.exchange(0), f->absent.exchange(0), f->ordered_scans.exchange(0)};
 }
 
-int ks_family_is_hashed(ks_family* f) { return f->switches->hashed.load(); }
+int ks_family_is_hashed(ks_family* f) {
+  const uint8_t newest = f->switches->newest.load();
+  return (newest == kUndecided ? f->switches->use.load() : newest) == kPoint;
+}
 
 ks_status ks_family_tables(ks_family* f, char** text) {
   return Guarded([&] {

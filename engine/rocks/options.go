@@ -7,6 +7,7 @@ import "C"
 import (
 	"cmp"
 	"fmt"
+	"os"
 	"slices"
 	"unsafe"
 
@@ -19,6 +20,8 @@ import (
 const (
 	targetFileBytes = 16 << 20
 	checksumXXH3    = 4
+	// arenaBlockBytes is what a memtable with a few entries takes.
+	arenaBlockBytes = 16 << 10
 )
 
 // databaseOptions returns the native part of a store and the options to open it
@@ -40,7 +43,7 @@ func (d *Driver) databaseOptions(dir string) (*C.ks_store, *grocksdb.Options, er
 	o.SetMaxBackgroundJobs(d.options.BackgroundJobs)
 	o.SetMaxSubcompactions(1)
 	o.SetBytesPerSync(1 << 20)
-	o.SetMaxManifestFileSize(64 << 20)
+	o.SetMaxManifestFileSize(manifestLimit(dir))
 	o.SetInfoLogLevel(grocksdb.WarnInfoLogLevel)
 	o.SetKeepLogFileNum(2)
 	o.SetStatsDumpPeriodSec(0)
@@ -49,6 +52,15 @@ func (d *Driver) databaseOptions(dir string) (*C.ks_store, *grocksdb.Options, er
 	cdir := C.CString(dir)
 	defer C.free(unsafe.Pointer(cdir))
 	return C.ks_store_new(d.c, cdir, *cHandle(o)), o, nil
+}
+
+// manifestLimit is the size at which RocksDB starts a new MANIFEST without the history of
+// the old one. Every checkpoint copies the MANIFEST, so it should be short. But while the
+// live files alone need more, every change writes a new one.
+func manifestLimit(dir string) uint64 {
+	const least, perFile = 32 << 10, 512
+	files, _ := os.ReadDir(dir) // opening the store reports the error
+	return uint64(least + perFile*len(files))
 }
 
 // newFamily returns a family that has no column family yet, and the options to
@@ -75,6 +87,9 @@ func (d *Driver) newFamily(id engine.FamilyID, o engine.FamilyOptions) (*family,
 		group_width: C.uint8_t(o.GroupWidth),
 		filter:      C.uint8_t(filter),
 	}
+	if !d.options.FlinkDefaults {
+		native.compact_deletions = 1
+	}
 	f := &family{id: id, options: o, gate: newGate(), iters: make(map[*iterator]struct{})}
 	f.ref = C.ks_family_new(d.c, native, *cHandle(options))
 	f.holders.Store(1)
@@ -84,7 +99,7 @@ func (d *Driver) newFamily(id engine.FamilyID, o engine.FamilyOptions) (*family,
 func (d *Driver) familyOptions(use engine.Use, bufferBytes uint64) *grocksdb.Options {
 	o := grocksdb.NewDefaultOptions()
 	o.SetWriteBufferSize(bufferBytes)
-	o.SetArenaBlockSize(min(bufferBytes/8, 128<<10))
+	o.SetArenaBlockSize(min(bufferBytes/8, arenaBlockBytes))
 	o.SetMaxSuccessiveMerges(uint(max(d.options.MaxSuccessiveMerges, 0)))
 	table := grocksdb.NewDefaultBlockBasedTableOptions()
 	defer table.Destroy()

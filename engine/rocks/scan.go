@@ -37,6 +37,8 @@ type iterator struct {
 	left       int // entries that may still be fetched
 	err        error
 	closed     bool
+	// behind and ahead are the results of Skipped.
+	behind, ahead int
 }
 
 // Scan implements engine.Reader.
@@ -101,6 +103,8 @@ func (it *iterator) resize(size int) {
 func (it *iterator) take(b C.ks_block) {
 	it.block = (*it.buf)[:b.used]
 	it.left -= int(b.count)
+	it.ahead += int(b.skipped)
+	it.store.noteSkipped(int(b.skipped))
 }
 
 // free gives the native iterator back. The caller is inside the family's gate,
@@ -162,6 +166,7 @@ func (it *iterator) Next() bool {
 	}
 	for len(it.block) == 0 {
 		if it.c == nil {
+			it.behind, it.ahead = it.ahead, 0
 			return false
 		}
 		if err := it.fill(); err != nil {
@@ -171,13 +176,19 @@ func (it *iterator) Next() bool {
 	}
 	k := binary.NativeEndian.Uint32(it.block)
 	v := binary.NativeEndian.Uint32(it.block[4:])
-	p := it.block[8:]
+	it.behind = int(binary.NativeEndian.Uint32(it.block[8:]))
+	it.ahead -= it.behind
+	p := it.block[12:]
 	it.key, it.value, it.block = p[:k:k], p[k:k+v:k+v], p[k+v:]
 	if it.keysOnly {
 		it.value = nil
 	}
 	return true
 }
+
+// Skipped returns the deleted and overwritten rows right before the current position, and
+// those in the rest of the block.
+func (it *iterator) Skipped() (behind, ahead int) { return it.behind, it.ahead }
 
 func (it *iterator) Key() []byte   { return it.key }
 func (it *iterator) Value() []byte { return it.value }

@@ -42,6 +42,7 @@ type Store struct {
 	writer   writer
 	// altering keeps a family from being dropped while its options change. It is taken last.
 	altering sync.Mutex
+	upkeep   upkeep
 
 	mu struct {
 		sync.Mutex
@@ -228,6 +229,7 @@ func (s *Store) Flush() error {
 		return fmt.Errorf("flushing store %s: %w", s.dir, err)
 	}
 	failpoint.Hit("rocks.flush.end")
+	s.startUpkeep()
 	return nil
 }
 
@@ -291,6 +293,7 @@ func (s *Store) makeCheckpoint(dir string) error {
 		return err
 	}
 	failpoint.Hit("rocks.checkpoint.files-linked")
+	s.startUpkeep()
 	return engine.WriteMarker(dir, marker)
 }
 

@@ -19,6 +19,7 @@ func (s *Store) Trim(ctx context.Context, lo, hi []byte) error {
 		return err
 	}
 	defer s.gate.leave()
+	defer s.holdMerges()()
 	defer s.cancelWith(ctx)()
 	if err := s.orReopen(s.flush()); err != nil {
 		return err

@@ -53,6 +53,17 @@ func (s tuned) storage() tuning.Storage {
 
 func TestCase_B59_ScannedStateMovesToTheSkipListAndBack(t *testing.T) {
 	s := openTuned(t, engine.UsePoint, engine.MergeNone)
+	readMuch := func() {
+		for i := range 1000 {
+			_, _, err := s.Get(1, entryKey(i))
+			must(t, err)
+		}
+		must(t, s.Adapt())
+	}
+	if got := s.storage().Memtable; got != tuning.SkipList {
+		t.Fatalf("a state that nobody reads has memtable %s", got)
+	}
+	readMuch()
 	s.fill(0, maxScannedHashEntries)
 	check := func(want string) {
 		t.Helper()
@@ -68,11 +79,12 @@ func TestCase_B59_ScannedStateMovesToTheSkipListAndBack(t *testing.T) {
 	for range 61 {
 		must(t, s.Adapt())
 	}
+	readMuch()
 	s.fill(0, 10)
 	must(t, s.Flush())
 	check(tuning.Hash)
-	if n, _ := s.Adaptations(); n != 2 {
-		t.Errorf("%d changes, want 2", n)
+	if n, _ := s.Adaptations(); n != 3 {
+		t.Errorf("%d changes, want 3", n)
 	}
 }
 

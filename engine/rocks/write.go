@@ -52,6 +52,7 @@ func (s *Store) writePacked(packed []byte) error {
 	if err := take(C.ks_unpack_batch(s.c, chars(packed), C.size_t(len(packed)), w.c)); err != nil {
 		return err
 	}
+	defer s.noteWrite(len(packed))
 	return s.writeLocked(w.batch)
 }
 

@@ -2,10 +2,12 @@ package accel
 
 import (
 	"sync"
+	"sync/atomic"
 
 	"github.com/tidwall/btree"
 
 	"github.com/keelstate/keelstate/engine"
+	"github.com/keelstate/keelstate/internal/store/gaps"
 )
 
 // entryOverhead estimates the memory of an entry beyond its key and value.
@@ -59,6 +61,16 @@ type epoch struct {
 	pinned    uint64
 	bytes     int64
 	ops, keys int
+
+	// passed counts the deletions that scans have walked over.
+	passed atomic.Int64
+}
+
+// worn reports whether scans have spent more on the epoch's deletions than its write-back
+// would cost. In the engine they can jump over them. The caller holds Store.writing.
+func (e *epoch) worn() bool {
+	const least, perKey = 1024, 8
+	return e.passed.Load() > int64(least+perKey*e.keys)
 }
 
 // pin adds a reader of the newest batch. It fails if the epoch has been freed.
@@ -75,7 +87,7 @@ func (e *epoch) pin() (batch uint64, ok bool) {
 
 // snapshot opens the engine's view on first use. Releasing one lets RocksDB rewrite its
 // bottommost files, which a follower would then have to upload again.
-func (e *epoch) snapshot(below engine.Store) (_ engine.Reader, err error) {
+func (e *epoch) snapshot(below *gaps.Index) (_ engine.Reader, err error) {
 	e.opening.Lock()
 	defer e.opening.Unlock()
 	if e.base == nil {

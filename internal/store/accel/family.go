@@ -19,6 +19,7 @@ type family struct {
 	// These are guarded by Store.tuning.
 	switches tuning.Switches
 	advisor  tuning.Advisor
+	tuned    tuning.Switches // what the engine was told last
 	// These tell the writer that the cache switch or the merge switch is off.
 	uncached, folding atomic.Bool
 }
@@ -31,6 +32,9 @@ func (s *Store) loadFamilies() {
 	for id, o := range s.Families() {
 		if next[id] = old[id]; next[id] == nil {
 			next[id] = &family{id: id, options: o, advisor: tuning.Advisor{Collection: o.Use == engine.UseScanned}}
+			if id != engine.MetaFamily {
+				_ = s.tune(next[id]) // the next Configure tries again
+			}
 		}
 	}
 	s.families.Store(&next)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/store/tuning"
 )
 
 var _ interface {
@@ -117,6 +118,15 @@ func (s *Store) Absorb(ctx context.Context, ids []engine.FamilyID, others []engi
 		}
 		sources[i] = other
 	}
-	defer s.loadFamilies()
-	return afterWriteBack(s, func(a engine.Absorber) error { return a.Absorb(ctx, ids, sources) })
+	defer func() {
+		s.loadFamilies()
+		s.tuning.Lock()
+		defer s.tuning.Unlock()
+		for _, f := range *s.families.Load() {
+			f.tuned = tuning.Switches{} // the engine has made its families anew
+		}
+	}()
+	return afterWriteBack(s, func(a engine.Absorber) error {
+		return s.stored.Replace(func() error { return a.Absorb(ctx, ids, sources) })
+	})
 }

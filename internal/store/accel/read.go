@@ -21,7 +21,7 @@ type view struct {
 // open points v at the pending epoch over the live engine, or returns false if there is
 // no epoch. The caller holds s.handover.
 func (s *Store) open(v *view) (ok bool) {
-	for v.base = s.below; !ok; {
+	for v.base = s.stored; !ok; {
 		if v.epoch = s.pending.Load(); v.epoch == nil {
 			return false
 		}
@@ -39,9 +39,9 @@ func (s *Store) NewView() (_ engine.View, err error) {
 	}
 	v := new(view)
 	if !s.open(v) {
-		return s.below.NewView()
+		return s.stored.NewView()
 	}
-	if v.base, err = v.epoch.snapshot(s.below); err != nil {
+	if v.base, err = v.epoch.snapshot(s.stored); err != nil {
 		v.Close()
 		return nil, err
 	}
@@ -57,7 +57,7 @@ func (s *Store) read(do func(engine.Reader) error) error {
 	}
 	v := new(view)
 	if !s.open(v) {
-		return do(s.below)
+		return do(s.stored)
 	}
 	defer v.Close()
 	return do(v)

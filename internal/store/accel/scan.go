@@ -134,6 +134,9 @@ func (it *iterator) take() bool {
 	if !it.options.KeysOnly {
 		it.value, it.err = c.over(it.value)
 	}
+	if c.kind == engine.OpDelete {
+		it.view.epoch.passed.Add(1)
+	}
 	return c.kind != engine.OpDelete && it.err == nil
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/store/gaps"
 )
 
 // deferredWriter is implemented by engines whose Write waits on a full disk (WB5).
@@ -27,6 +28,7 @@ func (w neverWaits) TryWrite(b *engine.Batch) error   { return w.Write(b) }
 type Store struct {
 	driver   *Driver
 	below    engine.Store
+	stored   *gaps.Index // reads below, and is told of each batch for it
 	writer   deferredWriter
 	families atomic.Pointer[families]
 	pending  atomic.Pointer[epoch] // nil if the engine has everything
@@ -49,7 +51,7 @@ type Store struct {
 }
 
 func newStore(d *Driver, below engine.Store) *Store {
-	s := &Store{driver: d, below: below, writer: neverWaits{below}}
+	s := &Store{driver: d, below: below, stored: gaps.New(below), writer: neverWaits{below}}
 	if w, ok := below.(deferredWriter); ok {
 		s.writer = w
 	}
@@ -82,13 +84,13 @@ func (s *Store) Write(b *engine.Batch) error {
 		return err
 	}
 	s.writtenThrough.Add(uint64(b.Len()))
-	return s.below.Write(b)
+	return s.stored.Write(b, s.below.Write)
 }
 
 // cache adds b to the pending epoch, or returns false if b must be written through.
 func (s *Store) cache(b *engine.Batch) (bool, error) {
 	share, size, fs := s.driver.share(), int64(len(b.Bytes())), *s.families.Load()
-	if e := s.pending.Load(); e != nil && (e.bytes >= share || s.broken != nil) {
+	if e := s.pending.Load(); e != nil && (e.bytes >= share || e.worn() || s.broken != nil) {
 		if err := s.writeBackLocked(); err != nil {
 			return false, err
 		}
@@ -123,7 +125,7 @@ func (s *Store) writeBackLocked() error {
 	}
 	s.handover.Lock()
 	defer s.handover.Unlock()
-	if err := s.writer.TryWrite(e.pack()); err != nil {
+	if err := s.stored.Write(e.pack(), s.writer.TryWrite); err != nil {
 		err = fmt.Errorf("writing the state cache back: %w", err)
 		if !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, base.ErrReopen) {
 			s.broken = err

@@ -37,10 +37,8 @@ func (s *Store) Configure(switches func(engine.FamilyID) tuning.Switches) error 
 // also writes a full epoch back, so that an idle store keeps no more than its share.
 // Call it about once a second. It may run beside the writer.
 func (s *Store) Adapt() error {
-	if int64(s.CacheStats().Bytes) > s.driver.share() {
-		if err := s.WriteBack(); err != nil {
-			return err
-		}
+	if err := s.writeBackIfDue(); err != nil {
+		return err
 	}
 	below, ok := s.below.(tunable)
 	if !ok {
@@ -62,8 +60,23 @@ func (s *Store) Adapt() error {
 		if after.Filter != before.Filter {
 			s.filterChanges.Add(1)
 		}
-		return below.Tune(f.id, after)
+		if usage.OrderedScans > 0 { // the engine may want to end a hash memtable by now
+			f.tuned = tuning.Switches{}
+		}
+		return s.tune(f)
 	})
+}
+
+func (s *Store) writeBackIfDue() error {
+	if s.pending.Load() == nil {
+		return nil
+	}
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	if e := s.pending.Load(); e != nil && (e.bytes > s.driver.share() || e.worn()) {
+		return s.writeBackLocked()
+	}
+	return nil
 }
 
 // Adaptations counts the changes that Adapt has made.
@@ -85,10 +98,16 @@ func (s *Store) eachState(do func(*family) error) (all error) {
 }
 
 func (s *Store) tune(f *family) error {
-	if below, ok := s.below.(tunable); ok {
-		return below.Tune(f.id, f.resolved())
+	below, ok := s.below.(tunable)
+	to := f.resolved()
+	if !ok || to == f.tuned {
+		return nil
 	}
-	return nil
+	err := below.Tune(f.id, to)
+	if err == nil {
+		f.tuned = to
+	}
+	return err
 }
 
 // resolved returns the switches with the advisor's choices filled in.

@@ -3,8 +3,10 @@ package tuning
 import "fmt"
 
 const (
-	// A state moves to the skip list after scansForSkipList ordered scans, and back after
-	// quietIntervals without one.
+	// A state moves to the hash table after an interval with getsForHash point reads, and
+	// back after quietIntervals without one. scansForSkipList ordered scans move it back too,
+	// until quietIntervals have passed without a scan.
+	getsForHash      = 1000
 	scansForSkipList = 4
 	quietIntervals   = 60
 
@@ -45,6 +47,7 @@ type Advisor struct {
 
 	scans        uint64
 	quiet        int
+	hot          int // intervals for which the hash table stays
 	sample       Usage
 	absent, gets rarity
 }
@@ -55,6 +58,9 @@ func (a *Advisor) Observe(u Usage) {
 		a.scans, a.quiet = a.scans+u.OrderedScans, 0
 	} else if a.quiet >= quietIntervals {
 		a.scans = 0
+	}
+	if a.hot = max(a.hot-1, 0); u.Gets >= getsForHash {
+		a.hot = quietIntervals
 	}
 	s := &a.sample
 	s.Gets, s.PrefixScans, s.Absent = s.Gets+u.Gets, s.PrefixScans+u.PrefixScans, s.Absent+u.Absent
@@ -72,8 +78,10 @@ func (a *Advisor) Memtable() Choice {
 		return Choice{SkipList, "lists and maps are read in order"}
 	case a.scans >= scansForSkipList:
 		return Choice{SkipList, fmt.Sprintf("%d recent scans across keys", a.scans)}
+	case a.hot == 0:
+		return Choice{SkipList, "few point reads reach the engine"}
 	}
-	return Choice{Hash, "the state is rarely scanned"}
+	return Choice{Hash, "the state has many point reads and is rarely scanned"}
 }
 
 // Filter returns Key, Prefix or Upper. The bottom level's filters help only reads of

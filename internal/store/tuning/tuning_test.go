@@ -32,6 +32,7 @@ func TestAdvisorHasHysteresis(t *testing.T) {
 	}
 	for collection, steps := range map[bool][]step{
 		false: {
+			{1, Usage{}, SkipList, Key},
 			{rareSamples - 1, Usage{Gets: 1000}, Hash, Key},
 			{1, Usage{Gets: 1000, Absent: 30, OrderedScans: 3}, Hash, Key},
 			{rareSamples - 1, Usage{Gets: 1000}, Hash, Key},
@@ -39,6 +40,8 @@ func TestAdvisorHasHysteresis(t *testing.T) {
 			{quietIntervals - 1, Usage{Gets: 1000, Absent: 30}, SkipList, Upper},
 			{1, Usage{Gets: 50, Absent: 50}, Hash, Upper},
 			{1, Usage{Gets: 950, OrderedScans: 1}, Hash, Key},
+			{quietIntervals - 3, Usage{Gets: 10, Absent: 10}, Hash, Key},
+			{1, Usage{Gets: 10, Absent: 10}, SkipList, Key},
 		},
 		true: {
 			{rareSamples, Usage{PrefixScans: 1000, Absent: 500}, SkipList, Prefix},
