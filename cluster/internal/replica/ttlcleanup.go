@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -35,8 +36,8 @@ type stateCleanup struct {
 	credit  int      // entries to examine; under cleanup.mu
 	expired [][]byte // keys that reads have met; under cleanup.mu
 
-	cursor      []byte    // of incremental cleanup; owned by removeExpired
-	reclaimedAt time.Time // owned by reclaimExpired
+	cursor   []byte   // of incremental cleanup; owned by removeExpired
+	reclaims schedule // owned by reclaimExpired
 }
 
 // with calls f under the lock and returns its argument.
@@ -47,7 +48,7 @@ func (c *cleanup) with(id engine.FamilyID, f func(*stateCleanup)) *stateCleanup 
 		c.states = map[engine.FamilyID]*stateCleanup{}
 	}
 	if c.states[id] == nil {
-		c.states[id] = &stateCleanup{reclaimedAt: time.Now()}
+		c.states[id] = &stateCleanup{reclaims: newSchedule(time.Now())}
 	}
 	f(c.states[id])
 	return c.states[id]
@@ -130,10 +131,11 @@ func (r *Replica) removeExpired(d *state.Declaration) error {
 // reclaimExpired is periodic compaction.
 func (r *Replica) reclaimExpired(d *state.Declaration) error {
 	s := r.cleanup.with(d.ID, func(*stateCleanup) {})
-	if d.TTL.NoCompactionCleanup || uint64(time.Since(s.reclaimedAt).Milliseconds()) < d.TTL.CompactionPeriodMs() {
+	name := fmt.Sprint(r.node.opts.NodeID, r.ID, d.ID)
+	if d.TTL.NoCompactionCleanup || !s.reclaims.due(time.Now(), d.TTL.CompactionPeriodMs(), name) {
 		return nil
 	}
-	defer func() { s.reclaimedAt = time.Now() }()
+	defer func() { s.reclaims.done(time.Now()) }()
 	if _, err := r.Leading(); err == nil {
 		if err := r.settle(r.Ctx, d); err != nil {
 			return err
