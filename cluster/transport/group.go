@@ -56,6 +56,11 @@ type GroupOptions struct {
 	// BeforeVote sees a vote or pre-vote request right before raft does, and may change
 	// its header. It must not block. May be nil.
 	BeforeVote func(header *raft.RPCHeader, lastTerm, lastIndex uint64)
+	// Feed lets pipelines pace their appends. Nil: they send what raft gives them, at once.
+	Feed Feed
+	// PeerGone is told when all connections with a node have closed and a new one has
+	// failed. It must not block. May be nil.
+	PeerGone func(base.NodeID)
 }
 
 // SnapshotMeta describes a snapshot that a leader sends.

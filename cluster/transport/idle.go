@@ -53,13 +53,13 @@ type told struct {
 // redundant reports whether an append only repeats the commit index, as raft does at every
 // commit timeout. Such an append is dropped, not answered, so it never counts as contact.
 func (p *pipeline) redundant(args *raft.AppendEntriesRequest) bool {
-	now := told{last: args.PrevLogEntry + uint64(len(args.Entries)), commit: args.LeaderCommitIndex, at: time.Now()}
-	if len(args.Entries) == 0 && now.last == p.told.last && now.commit == p.told.commit &&
-		now.at.Sub(p.told.at) < repeatBeats*p.g.opts.Beat && p.g.amongMany() {
-		return true
-	}
-	p.told = now
-	return false
+	now := toldBy(args)
+	return len(args.Entries) == 0 && now.last == p.told.last && now.commit == p.told.commit &&
+		now.at.Sub(p.told.at) < repeatBeats*p.g.opts.Beat && p.g.amongMany()
+}
+
+func toldBy(args *raft.AppendEntriesRequest) told {
+	return told{last: args.PrevLogEntry + uint64(len(args.Entries)), commit: args.LeaderCommitIndex, at: time.Now()}
 }
 
 // unsentFuture is the future of a redundant append. Its response is not a success.

@@ -26,6 +26,8 @@ type pipeline struct {
 	target raft.ServerAddress
 	conn   *clientConn
 	told   told // belongs to the caller of AppendEntries
+	// spare says that the entries which were answered last had been committed by then.
+	spare atomic.Bool
 
 	slots    chan struct{}          // one per append under way
 	inflight chan *appendFuture     // in order; as many slots as slots
@@ -97,9 +99,22 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 		return nil, p.why()
 	default:
 	}
+	p.holdBack(args)
 	if p.redundant(args) {
 		return unsentFuture(args, resp), nil
 	}
+	if p.g.opts.Feed != nil && len(args.Entries) > 1 && p.g.opts.Feed.Extend(args) {
+		return p.sendBacklog(args, resp)
+	}
+	f, err := p.send(args, resp)
+	if err != nil {
+		return nil, err
+	}
+	return f, nil
+}
+
+func (p *pipeline) send(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (*appendFuture, error) {
+	p.told = toldBy(args)
 	select {
 	case p.slots <- struct{}{}:
 	case <-p.done:
@@ -212,6 +227,7 @@ func (p *pipeline) complete(f *appendFuture, timeout <-chan time.Time) error {
 			return err
 		}
 	}
+	p.noteAnswer(f.args)
 	if err := p.g.awaitDurable(f.args, p.g.done); err != nil {
 		return err
 	}

@@ -232,8 +232,13 @@ func (t *Transport) adopt(c *wireConn) error {
 
 func (t *Transport) disown(c *wireConn) {
 	t.mu.Lock()
-	defer t.mu.Unlock()
+	_, known := t.mu.conns[c]
 	delete(t.mu.conns, c)
+	last := known && !c.limited && !t.connectedLocked(c.peer.Node)
+	t.mu.Unlock()
+	if last {
+		t.spawn(func() { t.checkGone(c.peer.Node) })
+	}
 }
 
 func (t *Transport) openConns() []*wireConn {

@@ -38,6 +38,8 @@ type Group struct {
 	Raft  *raft.Raft
 	reads *readIndexer
 	early *earlyLog
+	// preVoter is the transport that raft has.
+	preVoter raft.WithPreVote
 
 	Ctx    context.Context // ends when the group is closed
 	Cancel context.CancelFunc
@@ -126,7 +128,7 @@ func (g *Group) raftConfig() *raft.Config {
 	c.ElectionTimeout = g.opts.ElectionTimeout
 	c.LeaderLeaseTimeout = g.opts.ElectionTimeout
 	c.CommitTimeout = g.opts.CommitTimeout
-	c.MaxAppendEntries = 64 // raft loads so many at once for a follower, whatever their size
+	c.MaxAppendEntries = maxAppendEntries
 	c.BatchApplyCh = true
 	c.ShutdownOnRemove = false
 	c.SnapshotThreshold = math.MaxUint64
@@ -160,6 +162,7 @@ func (g *Group) Start(t *transport.Transport, h Hooks, bootstrap *raft.Configura
 	g.early = &earlyLog{LogStore: snapshotLogs{quietLogs{logs, g}, h.Snaps}, replicated: g.needsFollowers, spawn: g.Spawn}
 	wire, err := t.Group(g.ID, transport.GroupOptions{Local: conf.LocalID, PrepareSnapshot: h.Prepare, SnapshotRefused: h.Refused,
 		AwaitDurable: g.early.awaitDurable, BeforeVote: g.beforeVote, Beat: g.opts.ElectionTimeout / 4,
+		Feed: feed{g}, PeerGone: g.peerGone,
 		HasSnapshot:  func(m transport.SnapshotMeta) (bool, error) { return g.HasSnapshot(h.Snaps, m) },
 		SnapshotOver: func(index uint64) (uint64, error) { return g.snapshotOver(h.Snaps, index) }})
 	if err != nil {
@@ -167,7 +170,9 @@ func (g *Group) Start(t *transport.Transport, h Hooks, bootstrap *raft.Configura
 	}
 	g.Wire, g.changed, g.applied, g.stopped = wire, h.Changed, h.Applied, h.Stopped
 	g.ended, g.end = context.WithCancel(context.Background())
-	r, err := newRaft(conf, h.FSM, g.early, quietTerms{g.Guard, g}, h.Snaps, g.raftTransport(wire))
+	peers := g.raftTransport(wire)
+	g.preVoter = peers
+	r, err := newRaft(conf, h.FSM, g.early, quietTerms{g.Guard, g}, h.Snaps, peers)
 	if err != nil {
 		g.end()
 		return errors.Join(fmt.Errorf("starting raft of group %s: %w", g.ID, err), wire.Close())

@@ -25,8 +25,13 @@ type unanimous struct {
 	warned    Moment
 }
 
+type preVoteTransport interface {
+	raft.Transport
+	raft.WithPreVote
+}
+
 // raftTransport returns wire, made unanimous if the replica is recovering.
-func (g *Group) raftTransport(wire *transport.Group) raft.Transport {
+func (g *Group) raftTransport(wire *transport.Group) preVoteTransport {
 	u := &unanimous{Group: wire, g: g}
 	if mark, err := g.Log.Get([]byte(RecoveringKey)); err != nil || json.Unmarshal(mark, &u.without) != nil || u.without == nil {
 		return wire
