@@ -28,6 +28,9 @@
 #   import   keelctl import against batches, and its memory with IMPORT_ROWS (200000) and
 #            ten times as many
 #   console  writes with and without an open web console
+#   ageing   each kind of state after a million changes against after 10,000
+#   size     filling 1 GB, and reading it against a small state
+#   states   writes beside 1,000 idle states against none
 #   rescale  splits, merges, moves, a drain and growth under writes
 #
 # Results are printed and kept in .bench/: results.jsonl, engine.txt.
@@ -354,7 +357,7 @@ run_checkpoints() {
 parts=("$@")
 [ "${#parts[@]}" -gt 0 ] || parts=(engine writes reads ttl ttldisk broadcast resume restart checkpoints)
 for p in "${parts[@]}"; do
-    case $p in engine | writes | reads | baseline | flights | shards | memory | tls | import | ttl | ttldisk | broadcast | console | resume | restart | checkpoints | checkpoint | modes | rollback | restore | catchup | rescale) ;; *) usage ;; esac
+    case $p in engine | writes | reads | baseline | flights | shards | memory | tls | import | ttl | ttldisk | broadcast | console | resume | restart | checkpoints | checkpoint | modes | rollback | restore | catchup | rescale | ageing | size | states) ;; *) usage ;; esac
 done
 
 needs_nodes=""
@@ -377,7 +380,7 @@ for p in "${parts[@]}"; do
     case $p in
     checkpoints) run_checkpoints checkpoint,modes,rollback,restore,catchup ;;
     rescale) run_checkpoints ranges,moves,nodes,overwritten ;;
-    checkpoint | modes | rollback | restore | catchup) run_checkpoints "$p" ;;
+    checkpoint | modes | rollback | restore | catchup | ageing | size | states) run_checkpoints "$p" ;;
     *) "run_$p" ;;
     esac
 done

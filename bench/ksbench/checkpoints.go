@@ -26,6 +26,7 @@ type checkpointOptions struct {
 	common
 	parts, stores, modes, sizes string
 	dir, bin, gateway, memory   string
+	shards                      string
 	keys, valueBytes            int
 	big                         int64
 	rate, catchUpRate           int
@@ -58,6 +59,10 @@ var checkpointParts = map[string]func(*checkpointOptions, context.Context) error
 	"moves":       (*checkpointOptions).measureMoves,
 	"nodes":       (*checkpointOptions).measureNodes,
 	"overwritten": (*checkpointOptions).measureOverwritten,
+
+	"ageing": (*checkpointOptions).measureAgeing,
+	"size":   (*checkpointOptions).measureSize,
+	"states": (*checkpointOptions).measureIdleStates,
 }
 
 func checkpointsCommand() *cobra.Command {
@@ -75,9 +80,10 @@ func checkpointsCommand() *cobra.Command {
 	f.StringVar(&o.bin, "bin", "bin", "folder of keelstate-node and keelctl")
 	f.StringVar(&o.gateway, "versitygw", ".deps/bin/versitygw", "program that serves S3 over a folder")
 	f.StringVar(&o.memory, "memory", "1GiB", "--memory of the nodes")
-	f.IntVar(&o.keys, "keys", 1_000_000, "keys in part checkpoint")
+	f.StringVar(&o.shards, "shards", "4", "shards in part states")
+	f.IntVar(&o.keys, "keys", 1_000_000, "keys in part checkpoint, and changes in part ageing")
 	f.IntVar(&o.valueBytes, "value-bytes", 100, "size of their values, which do not compress")
-	f.Int64Var(&o.big, "big", 1_000_000_000, "bytes of state in the parts rollback, restore and catchup")
+	f.Int64Var(&o.big, "big", 1_000_000_000, "bytes of state in the parts rollback, restore, catchup and size")
 	f.IntVar(&o.rate, "rate", 1000, "writes a second during checkpoints")
 	f.IntVar(&o.catchUpRate, "catch-up-rate", 5000, "writes a second in part catchup")
 	f.IntVar(&o.rounds, "rounds", 3, "how often what is quick is measured")

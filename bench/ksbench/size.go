@@ -1,0 +1,245 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	keel "github.com/keelstate/keelstate/client"
+)
+
+const (
+	sizeValueBytes = 200
+	sizeWriters    = 16
+	sizeBatch      = 100
+	rateClients    = 64
+	rateTime       = 3 * time.Second
+	idleStates     = 1000
+)
+
+// withCluster gives a function three new nodes and a client of them.
+func (o *checkpointOptions) withCluster(ctx context.Context, shards string, do func(*fleet, *keel.Client) error) error {
+	return o.with(ctx, storeFile, func(f *fleet) error {
+		if err := f.start(ctx, 3); err != nil {
+			return err
+		}
+		if err := f.Init(ctx, "--shards", shards); err != nil {
+			return err
+		}
+		client, err := f.open(ctx)
+		if err != nil {
+			return err
+		}
+		return errors.Join(do(f, client), closeClient(client))
+	})
+}
+
+// showPeak shows the most memory that any node has held.
+func (o *checkpointOptions) showPeak(part string, f *fleet) error {
+	most := 0
+	for _, n := range f.Nodes {
+		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.Cmd.Process.Pid))
+		if err != nil {
+			return err
+		}
+		_, line, _ := strings.Cut(string(status), "VmHWM:")
+		var kib int
+		if _, err := fmt.Sscan(line, &kib); err != nil {
+			return fmt.Errorf("reading the peak memory of %s: %w", n.ID, err)
+		}
+		most = max(most, kib)
+	}
+	return o.show(part, "--memory "+o.memory, loadAverage(), figure{"peak_MiB", float64(most >> 10)})
+}
+
+// rate is the calls per second of rateClients clients.
+func rate(ctx context.Context, call func(context.Context) error) (float64, error) {
+	var calls atomic.Int64
+	g, ctx := errgroup.WithContext(ctx)
+	start := time.Now()
+	for range rateClients {
+		g.Go(func() (err error) {
+			for ; err == nil && time.Since(start) < rateTime; calls.Add(1) {
+				err = call(ctx)
+			}
+			return err
+		})
+	}
+	err := g.Wait()
+	return float64(calls.Load()) / time.Since(start).Seconds(), err
+}
+
+// filling is what a fill saw in each tenth of its keys.
+type filling struct {
+	mu      sync.Mutex
+	ended   [11]time.Time // the first is the start
+	longest [10]time.Duration
+}
+
+func (f *filling) rate(keys, from, to int) float64 {
+	return float64(keys*(to-from)) / 10 / f.ended[to].Sub(f.ended[from]).Seconds()
+}
+
+func (f *filling) run(ctx context.Context, d *dataset) error {
+	var next atomic.Int64
+	g, ctx := errgroup.WithContext(ctx)
+	f.ended[0] = time.Now()
+	for range sizeWriters {
+		g.Go(func() error {
+			for {
+				lo := int(next.Add(sizeBatch)) - sizeBatch
+				if lo >= d.keys {
+					return nil
+				}
+				b := d.client.Batch()
+				for i := lo; i < min(lo+sizeBatch, d.keys); i++ {
+					b.Add(d.state.SetOp(fillKey(i), d.value(i, 0)))
+				}
+				start := time.Now()
+				if _, err := b.Commit(ctx); err != nil {
+					return err
+				}
+				tenth := 10 * lo / d.keys
+				f.mu.Lock()
+				f.ended[tenth+1], f.longest[tenth] = time.Now(), max(f.longest[tenth], time.Since(start))
+				f.mu.Unlock()
+			}
+		})
+	}
+	return g.Wait()
+}
+
+func (d *dataset) randomRead(ctx context.Context) error {
+	_, found, err := d.state.Get(ctx, fillKey(rand.IntN(d.keys)))
+	if err == nil && !found {
+		return errMissing
+	}
+	return err
+}
+
+// measureSize fills a state. Its first tenth is the fill of a state a tenth as large. Then
+// reads of all its keys alternate with reads of a small state.
+func (o *checkpointOptions) measureSize(ctx context.Context) error {
+	return o.withCluster(ctx, "4", func(f *fleet, client *keel.Client) error {
+		large := &dataset{client: client, keys: int(o.big / sizeValueBytes), valueBytes: sizeValueBytes}
+		small := &dataset{client: client, keys: 20_000, valueBytes: sizeValueBytes}
+		var err error
+		if large.state, err = values(ctx, client); err != nil {
+			return err
+		}
+		if small.state, err = keel.DeclareValue(ctx, client.Keyspace("bench", keel.String.Type()), "small", keel.Bytes); err != nil {
+			return err
+		}
+		var fill filling
+		load := loadAverage()
+		if err := fill.run(ctx, large); err != nil {
+			return err
+		}
+		for i := 0; o.verbose && i < 10; i++ {
+			fmt.Printf("tenth %d: %.0f keys/s, longest wait %.0f ms\n", i+1, fill.rate(large.keys, i, i+1), ms(fill.longest[i]))
+		}
+		first, longest := fill.rate(large.keys, 0, 1), slices.Max(fill.longest[:])
+		err = errors.Join(small.putAll(ctx, 0), o.show("size", fmt.Sprintf("fill of %d MB", o.big/1e6), load,
+			figure{"first_keys_per_s", first}, figure{"last_three_ratio", fill.rate(large.keys, 7, 10) / first},
+			figure{"first_wait_ms", ms(fill.longest[0])}, figure{"wait_ratio", ms(longest) / ms(fill.longest[0])}))
+		if err == nil {
+			_, err = o.quietTime(ctx)
+		}
+		if err == nil {
+			err = o.compareRates(ctx, "size", "reads against a small state", large.randomRead, small.randomRead)
+		}
+		return errors.Join(err, o.showPeak("size", f))
+	})
+}
+
+// compareRates measures two kinds of calls in alternating rounds.
+func (o *checkpointOptions) compareRates(ctx context.Context, part, of string, call, against func(context.Context) error) error {
+	for range o.rounds {
+		load := loadAverage()
+		base, err := rate(ctx, against)
+		if err != nil {
+			return err
+		}
+		got, err := rate(ctx, call)
+		if err != nil {
+			return err
+		}
+		if err := o.show(part, of, load, figure{"calls_per_s", got}, figure{"ratio", got / base}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// measureIdleStates compares writes to two clusters, one of which has many other states
+// with a few keys each.
+func (o *checkpointOptions) measureIdleStates(ctx context.Context) error {
+	writer := func(client *keel.Client) (func(context.Context) error, error) {
+		state, err := values(ctx, client)
+		value := make([]byte, sizeValueBytes)
+		return func(ctx context.Context) error {
+			b := client.Batch()
+			for range sizeBatch {
+				b.Add(state.SetOp(fillKey(rand.IntN(1_000_000)), value))
+			}
+			_, err := b.Commit(ctx)
+			return err
+		}, err
+	}
+	var rates [2]float64
+	for range o.rounds {
+		load := loadAverage()
+		for i, states := range []int{0, idleStates} {
+			err := o.withCluster(ctx, o.shards, func(f *fleet, client *keel.Client) error {
+				write, err := writer(client)
+				if err = errors.Join(err, declareIdle(ctx, client, states)); err == nil {
+					_, err = rate(ctx, write) // to warm up
+				}
+				if err == nil {
+					rates[i], err = rate(ctx, write)
+				}
+				if err == nil && states > 0 {
+					err = o.showPeak("states", f)
+				}
+				return err
+			})
+			if err != nil {
+				return err
+			}
+		}
+		of := fmt.Sprintf("batches beside %d states, %s shards", idleStates, o.shards)
+		if err := o.show("states", of, load, figure{"calls_per_s", rates[1]}, figure{"ratio", rates[1] / rates[0]}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func declareIdle(ctx context.Context, client *keel.Client, count int) error {
+	const keysEach = 16
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
+	defer cancel()
+	for i := range count {
+		state, err := keel.DeclareValue(ctx, client.Keyspace("idle", keel.String.Type()), fmt.Sprint("s", i), keel.Int64)
+		if err != nil {
+			return err
+		}
+		b := client.Batch()
+		for key := range keysEach {
+			b.Add(state.SetOp(fillKey(key), 1))
+		}
+		if _, err := b.Commit(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
