@@ -21,6 +21,10 @@ const (
 	MaxProbeBytes = 64 << 20
 	// MaxEntryBytes bounds what the joins of one Raft entry write.
 	MaxEntryBytes = 64 << 20
+	// MaxMovedRecords and MaxMovedBytes bound the records that one mutation moves from
+	// plain keys to hashed ones.
+	MaxMovedRecords = 8192
+	MaxMovedBytes   = 4 << 20
 )
 
 // FieldEntry ends the field of a refusal for MaxEntryBytes. The mutation may be sent again.
@@ -45,6 +49,10 @@ const (
 	// Padded is set on a stored record while it has such a row.
 	Padded
 )
+
+// MustMatch makes a retraction that finds no record refuse its mutation. A retraction is
+// never stored, so it shares the bit of Padded.
+const MustMatch = Padded
 
 const version = 1 << 4
 
