@@ -301,7 +301,7 @@ func (c *Command) readMutation(r *reader, m *Mutation) {
 	case state.OpClear, state.OpWatermark:
 	case state.OpValuePut, state.OpMergeAccumulator:
 		m.Value = r.bytes("value")
-	case state.OpJoin:
+	case state.OpJoin, state.OpJoinHashed:
 		m.Value = r.bytes("ticket")
 		fallthrough
 	case state.OpListAdd, state.OpListUpdate, state.OpAdd:

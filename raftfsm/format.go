@@ -245,7 +245,7 @@ func appendMutation(dst []byte, m *state.Mutation) ([]byte, error) {
 	case state.OpClear, state.OpWatermark:
 	case state.OpValuePut, state.OpMergeAccumulator:
 		dst = appendBytes(dst, m.Value)
-	case state.OpJoin:
+	case state.OpJoin, state.OpJoinHashed:
 		dst = appendBytes(dst, m.Value)
 		fallthrough
 	case state.OpListAdd, state.OpListUpdate, state.OpAdd:

@@ -10,16 +10,15 @@ import (
 // share a budget. The first one always fits.
 func (m *Machine) applyMutation(mu *state.Mutation, stamp state.Stamp) error {
 	d := &m.decls[mu.State].Declaration
-	if mu.Op != state.OpJoin {
+	if !mu.Op.IsJoin() {
 		return m.layout.Apply(m.tx, d, mu, stamp)
 	}
 	if m.joined >= joinfmt.MaxEntryBytes {
 		return &base.Error{Cause: base.ErrTooLarge, Field: joinfmt.FieldEntry, Ordinal: -1,
 			Hint: "the joins that were committed together give too many rows; send the request again with fewer keys"}
 	}
-	before := len(m.tx.Batch().Bytes())
-	err := m.layout.Apply(m.tx, d, mu, stamp)
-	m.joined += len(m.tx.Batch().Bytes()) - before
+	written, err := m.layout.ApplyMeasured(m.tx, d, mu, stamp)
+	m.joined += written
 	m.counts.joins++
 	m.counts.joinRecords += uint64(len(mu.Elements))
 	return err

@@ -41,6 +41,17 @@ func (l Layout) Apply(tx *engine.Txn, d *Declaration, m *Mutation, st Stamp) err
 	return nil
 }
 
+// ApplyMeasured is Apply, and returns how many bytes the mutation has added to the batch.
+// The number is the same on every replica: it leaves out deletions of expired values.
+func (l Layout) ApplyMeasured(tx *engine.Txn, d *Declaration, m *Mutation, st Stamp) (int, error) {
+	before := len(tx.Batch().Bytes())
+	st.dropped = new(int)
+	if err := l.Apply(tx, d, m, st); err != nil {
+		return 0, err
+	}
+	return len(tx.Batch().Bytes()) - before - *st.dropped, nil
+}
+
 func (l Layout) apply(tx *engine.Txn, d *Declaration, m *Mutation, st Stamp) error {
 	cell := l.cell(m.Group, m.Key, m.Namespace)
 	switch m.Op {
@@ -64,7 +75,7 @@ func (l Layout) apply(tx *engine.Txn, d *Declaration, m *Mutation, st Stamp) err
 		return applyAdd(tx, d, cell, m.Elements, st)
 	case OpMergeAccumulator:
 		return applyAccumulator(tx, d, cell, m.Value, st)
-	case OpJoin:
+	case OpJoin, OpJoinHashed:
 		return applyJoin(tx, d, cell, m, st)
 	case OpMergeNamespaces:
 		if d.Kind == KindList {

@@ -65,6 +65,9 @@ const (
 	OpJoin Op = 10
 	// OpMergeAccumulator merges the accumulator in Value into that of a built-in function.
 	OpMergeAccumulator Op = 11
+	// OpJoinHashed is OpJoin with the records stored by the hash of their value, so that a
+	// retraction need not read the others. It needs cluster version 4.
+	OpJoinHashed Op = 12
 )
 
 // Namespace is a namespace of a key. The zero value is the void namespace,
@@ -137,6 +140,7 @@ type Stamp struct {
 	ClockMs  uint64
 
 	timestamp uint64 // of the values that are written; set by Apply
+	dropped   *int   // counts the batch's bytes that delete expired values; set by ApplyMeasured
 }
 
 // QueryKind is what a read asks for.

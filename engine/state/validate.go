@@ -198,7 +198,7 @@ func (o Op) fits(k Kind) bool {
 		return true
 	case OpListAdd, OpListUpdate:
 		return k == KindList
-	case OpMapPut, OpMapRemove, OpJoin:
+	case OpMapPut, OpMapRemove, OpJoin, OpJoinHashed:
 		return k == KindMap
 	case OpAdd, OpMergeAccumulator:
 		return k == KindReducing || k == KindAggregating
@@ -216,7 +216,7 @@ func (l Layout) ValidateMutation(d *Declaration, m *Mutation) error {
 	if m.Op == OpWatermark {
 		return validateWatermark(d, m)
 	}
-	if m.Op < OpValuePut || m.Op > OpMergeAccumulator {
+	if m.Op < OpValuePut || m.Op > OpJoinHashed {
 		return base.Invalid("op", "unknown operation")
 	}
 	if err := checkOp(d, m.Op); err != nil {
@@ -239,7 +239,7 @@ func (l Layout) ValidateMutation(d *Declaration, m *Mutation) error {
 		return validateSources(m)
 	case OpMergeAccumulator:
 		return validateAccumulator(d, m.Value)
-	case OpJoin:
+	case OpJoin, OpJoinHashed:
 		return validateJoin(d, m)
 	}
 	return nil
@@ -250,9 +250,9 @@ func (l Layout) ValidateMutation(d *Declaration, m *Mutation) error {
 func checkUnused(m *Mutation) error {
 	const hint = "the operation has no such field"
 	switch {
-	case len(m.Value) > 0 && m.Op != OpValuePut && m.Op != OpJoin && m.Op != OpMergeAccumulator:
+	case len(m.Value) > 0 && m.Op != OpValuePut && !m.Op.IsJoin() && m.Op != OpMergeAccumulator:
 		return base.Invalid("value", hint)
-	case len(m.Elements) > 0 && m.Op != OpListAdd && m.Op != OpListUpdate && m.Op != OpAdd && m.Op != OpJoin:
+	case len(m.Elements) > 0 && m.Op != OpListAdd && m.Op != OpListUpdate && m.Op != OpAdd && !m.Op.IsJoin():
 		return base.Invalid("elements", hint)
 	case len(m.Entries) > 0 && m.Op != OpMapPut && m.Op != OpMapRemove:
 		return base.Invalid("entries", hint)
