@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"bytes"
 	"errors"
 	"strings"
 	"testing"
@@ -8,6 +9,7 @@ import (
 	"github.com/keelstate/keelstate/cluster"
 	"github.com/keelstate/keelstate/engine/state"
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/state/joinfmt"
 	"github.com/keelstate/keelstate/internal/testcluster"
 	"github.com/keelstate/keelstate/keygroup"
 )
@@ -167,6 +169,47 @@ func TestJoinsWaitForTheUpgrade(t *testing.T) {
 			res := k.write(state.Mutation{State: d.ID, Op: state.OpJoin, Key: []byte("k"), Value: make([]byte, 16)})
 			return res.Failure()
 		})
+	})
+}
+
+func TestJoinsHashTheirRecordsOnlyAfterTheUpgrade(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		k := newUpgradeKit(t, 0, 0, 3)
+		d, _, _, err := k.Node(0).Declare(k.ctx(), state.Declaration{Keyspace: "gated", Name: "j", Kind: state.KindMap,
+			KeyType: keygroup.String, UserKeyType: keygroup.Bytes, ValueType: keygroup.Bytes})
+		if err != nil {
+			t.Fatal(err)
+		}
+		record := joinfmt.Record{Value: []byte("v")}
+		join := func(op state.Op, key string) state.Mutation {
+			return state.Mutation{State: d.ID, Op: op, Key: []byte(key), Value: make([]byte, 16), Elements: [][]byte{record.Append(nil)}}
+		}
+		hashed := func(key string) bool {
+			page := k.read(state.Query{State: d.ID, Kind: state.QueryPage, Key: []byte(key)})
+			return bytes.HasPrefix(page.Entries[0].UserKey, record.HashedPrefix())
+		}
+		if k.mustWrite(join(state.OpJoin, "before")); hashed("before") {
+			t.Error("version 3 has stored a hashed key")
+		}
+		checked := func() error {
+			res := k.write(join(state.OpJoinHashed, "checked"))
+			if res.Err != nil {
+				k.seq-- // it never reached the log, so the next request must not wait for it
+			}
+			return res.Failure()
+		}
+		k.refuses("needs cluster version 4", checked)
+		k.restartWith(2, 0)
+		k.Eventually("the upgrade is finalized", func() error { return k.finalize() })
+		k.Eventually("the leader knows it", checked)
+		k.seq++
+		req := k.request(k.seq, join(state.OpJoin, "after"))
+		for _, i := range k.Running() {
+			k.submit(i, req) // only the leader takes it
+		}
+		if !hashed("after") || req.Mutations[0].Op != state.OpJoin {
+			t.Errorf("hashed: %v; the caller's request has operation %d", hashed("after"), req.Mutations[0].Op)
+		}
 	})
 }
 

@@ -172,11 +172,9 @@ func (r *Replica) admit(ctx context.Context, route Route, req *raftfsm.Request) 
 				return w, err
 			}
 		}
-		if m.Op == state.OpJoin {
-			if err := v.RequireVersion(meta.VersionRescale, "a join"); err != nil {
-				return w, err
-			}
-		}
+	}
+	if req, err = joinsForVersion(v, req); err != nil {
+		return w, err
 	}
 	w.Encoded, err = raftfsm.AppendRequest(nil, req)
 	return w, err
