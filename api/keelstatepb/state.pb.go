@@ -42,6 +42,8 @@ const (
 	// Merges value, an answer to QUERY_KIND_ACCUMULATOR, into the accumulator of a
 	// built-in function. It needs cluster version 3.
 	MutationOp_MUTATION_OP_MERGE_ACCUMULATOR MutationOp = 11
+	// MUTATION_OP_JOIN whose retractions may set must_match. It needs cluster version 4.
+	MutationOp_MUTATION_OP_JOIN_CHECKED MutationOp = 12
 )
 
 // Enum value maps for MutationOp.
@@ -59,6 +61,7 @@ var (
 		9:  "MUTATION_OP_WATERMARK",
 		10: "MUTATION_OP_JOIN",
 		11: "MUTATION_OP_MERGE_ACCUMULATOR",
+		12: "MUTATION_OP_JOIN_CHECKED",
 	}
 	MutationOp_value = map[string]int32{
 		"MUTATION_OP_UNSPECIFIED":       0,
@@ -73,6 +76,7 @@ var (
 		"MUTATION_OP_WATERMARK":         9,
 		"MUTATION_OP_JOIN":              10,
 		"MUTATION_OP_MERGE_ACCUMULATOR": 11,
+		"MUTATION_OP_JOIN_CHECKED":      12,
 	}
 )
 
@@ -309,12 +313,15 @@ func (x *Namespace) GetValue() []byte {
 }
 
 type JoinRecord struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Value         []byte                 `protobuf:"bytes,1,opt,name=value,proto3" json:"value,omitempty"`
-	Right         bool                   `protobuf:"varint,2,opt,name=right,proto3" json:"right,omitempty"`     // of the right stream, not the left
-	Retract       bool                   `protobuf:"varint,3,opt,name=retract,proto3" json:"retract,omitempty"` // take back one equal record
-	Outer         bool                   `protobuf:"varint,4,opt,name=outer,proto3" json:"outer,omitempty"`     // it gets a row while it has no partner
-	EventTimeMs   *uint64                `protobuf:"varint,5,opt,name=event_time_ms,json=eventTimeMs,proto3,oneof" json:"event_time_ms,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Value       []byte                 `protobuf:"bytes,1,opt,name=value,proto3" json:"value,omitempty"`
+	Right       bool                   `protobuf:"varint,2,opt,name=right,proto3" json:"right,omitempty"`     // of the right stream, not the left
+	Retract     bool                   `protobuf:"varint,3,opt,name=retract,proto3" json:"retract,omitempty"` // take back one equal record
+	Outer       bool                   `protobuf:"varint,4,opt,name=outer,proto3" json:"outer,omitempty"`     // it gets a row while it has no partner
+	EventTimeMs *uint64                `protobuf:"varint,5,opt,name=event_time_ms,json=eventTimeMs,proto3,oneof" json:"event_time_ms,omitempty"`
+	// Refuse the request with not_found if this retraction finds no record. Only for
+	// MUTATION_OP_JOIN_CHECKED, because an older server would ignore the field.
+	MustMatch     bool `protobuf:"varint,6,opt,name=must_match,json=mustMatch,proto3" json:"must_match,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -382,6 +389,13 @@ func (x *JoinRecord) GetEventTimeMs() uint64 {
 		return *x.EventTimeMs
 	}
 	return 0
+}
+
+func (x *JoinRecord) GetMustMatch() bool {
+	if x != nil {
+		return x.MustMatch
+	}
+	return false
 }
 
 type JoinPage struct {
@@ -2046,14 +2060,16 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\n" +
 	"\x18keelstate/v1/state.proto\x12\fkeelstate.v1\x1a\x19keelstate/v1/common.proto\"!\n" +
 	"\tNamespace\x12\x14\n" +
-	"\x05value\x18\x01 \x01(\fR\x05value\"\xa3\x01\n" +
+	"\x05value\x18\x01 \x01(\fR\x05value\"\xc2\x01\n" +
 	"\n" +
 	"JoinRecord\x12\x14\n" +
 	"\x05value\x18\x01 \x01(\fR\x05value\x12\x14\n" +
 	"\x05right\x18\x02 \x01(\bR\x05right\x12\x18\n" +
 	"\aretract\x18\x03 \x01(\bR\aretract\x12\x14\n" +
 	"\x05outer\x18\x04 \x01(\bR\x05outer\x12'\n" +
-	"\revent_time_ms\x18\x05 \x01(\x04H\x00R\veventTimeMs\x88\x01\x01B\x10\n" +
+	"\revent_time_ms\x18\x05 \x01(\x04H\x00R\veventTimeMs\x88\x01\x01\x12\x1d\n" +
+	"\n" +
+	"must_match\x18\x06 \x01(\bR\tmustMatchB\x10\n" +
 	"\x0e_event_time_ms\"I\n" +
 	"\bJoinPage\x12)\n" +
 	"\x04rows\x18\x01 \x03(\v2\x15.keelstate.v1.JoinRowR\x04rows\x12\x12\n" +
@@ -2200,7 +2216,7 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\bScanPage\x12,\n" +
 	"\x05items\x18\x01 \x03(\v2\x16.keelstate.v1.ScanItemR\x05items\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\fR\x06cursor\x12)\n" +
-	"\x05token\x18\x03 \x01(\v2\x13.keelstate.v1.TokenR\x05token*\xd2\x02\n" +
+	"\x05token\x18\x03 \x01(\v2\x13.keelstate.v1.TokenR\x05token*\xf0\x02\n" +
 	"\n" +
 	"MutationOp\x12\x1b\n" +
 	"\x17MUTATION_OP_UNSPECIFIED\x10\x00\x12\x19\n" +
@@ -2215,7 +2231,8 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\x15MUTATION_OP_WATERMARK\x10\t\x12\x14\n" +
 	"\x10MUTATION_OP_JOIN\x10\n" +
 	"\x12!\n" +
-	"\x1dMUTATION_OP_MERGE_ACCUMULATOR\x10\v*\xca\x01\n" +
+	"\x1dMUTATION_OP_MERGE_ACCUMULATOR\x10\v\x12\x1c\n" +
+	"\x18MUTATION_OP_JOIN_CHECKED\x10\f*\xca\x01\n" +
 	"\x10PreconditionKind\x12!\n" +
 	"\x1dPRECONDITION_KIND_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18PRECONDITION_KIND_ABSENT\x10\x01\x12\x1d\n" +

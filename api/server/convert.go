@@ -103,7 +103,7 @@ func precondition(to *state.Precondition, p *keelstatepb.Precondition, i int) er
 // backend's do.
 func mutation(to *raftfsm.Mutation, m *keelstatepb.Mutation) (size int, err error) {
 	op := m.GetOp()
-	if op < keelstatepb.MutationOp_MUTATION_OP_VALUE_PUT || op > keelstatepb.MutationOp_MUTATION_OP_MERGE_ACCUMULATOR {
+	if op < keelstatepb.MutationOp_MUTATION_OP_VALUE_PUT || op > keelstatepb.MutationOp_MUTATION_OP_JOIN_CHECKED {
 		return 0, atMutation(m, badEnum("op", int32(op)))
 	}
 	if to.Timestamp, err = eventTimestamp(m); err != nil {
@@ -142,7 +142,7 @@ func mutation(to *raftfsm.Mutation, m *keelstatepb.Mutation) (size int, err erro
 // elements reuses the message's slice. The elements listed as null become nil,
 // which validation refuses by name; all others are values, also empty ones.
 func elements(m *keelstatepb.Mutation) ([][]byte, error) {
-	if m.GetOp() == keelstatepb.MutationOp_MUTATION_OP_JOIN || len(m.Records) > 0 {
+	if isJoin(m) || len(m.Records) > 0 {
 		return joinElements(m)
 	}
 	for i, e := range m.Elements {

@@ -10,6 +10,7 @@ DESCRIPTOR: _descriptor.FileDescriptor
 MUTATION_OP_ADD: MutationOp
 MUTATION_OP_CLEAR: MutationOp
 MUTATION_OP_JOIN: MutationOp
+MUTATION_OP_JOIN_CHECKED: MutationOp
 MUTATION_OP_LIST_ADD: MutationOp
 MUTATION_OP_LIST_UPDATE: MutationOp
 MUTATION_OP_MAP_PUT: MutationOp
@@ -63,18 +64,20 @@ class JoinPage(_message.Message):
     def __init__(self, rows: _Optional[_Iterable[_Union[JoinRow, _Mapping]]] = ..., more: bool = ...) -> None: ...
 
 class JoinRecord(_message.Message):
-    __slots__ = ["event_time_ms", "outer", "retract", "right", "value"]
+    __slots__ = ["event_time_ms", "must_match", "outer", "retract", "right", "value"]
     EVENT_TIME_MS_FIELD_NUMBER: _ClassVar[int]
+    MUST_MATCH_FIELD_NUMBER: _ClassVar[int]
     OUTER_FIELD_NUMBER: _ClassVar[int]
     RETRACT_FIELD_NUMBER: _ClassVar[int]
     RIGHT_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
     event_time_ms: int
+    must_match: bool
     outer: bool
     retract: bool
     right: bool
     value: bytes
-    def __init__(self, value: _Optional[bytes] = ..., right: bool = ..., retract: bool = ..., outer: bool = ..., event_time_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, value: _Optional[bytes] = ..., right: bool = ..., retract: bool = ..., outer: bool = ..., event_time_ms: _Optional[int] = ..., must_match: bool = ...) -> None: ...
 
 class JoinRow(_message.Message):
     __slots__ = ["left", "retract", "right"]
