@@ -98,7 +98,7 @@ func (j *Joiner[L, R]) Add(ctx context.Context, r JoinRecord) error {
 	name := joinKeyName{string(cl.key), string(cl.namespace.GetValue()), cl.namespace == nil}
 	k := j.byKey[name]
 	if k == nil {
-		k = &joinKey{joinCell: joinCell{state: r.state}, limit: joinfmt.MaxRecords}
+		k = &joinKey{joinCell: joinCell{state: r.state}, name: name, limit: joinfmt.MaxRecords}
 		var err error
 		if k.key, err = keygroup.Decode(cl.keyType, bytes.Clone(cl.key)); err != nil {
 			return invalid("key", err.Error())

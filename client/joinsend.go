@@ -22,6 +22,7 @@ type joinBuffer struct {
 	state    *Map[[]byte, []byte]
 	kind     JoinKind
 	reencode [2]reencoder // left, right
+	recent   recentReads
 
 	// turn holds one token for who owns the rest. It is never held while a row is emitted.
 	turn    chan struct{}
@@ -33,11 +34,16 @@ type joinBuffer struct {
 // joinKey has the waiting records of one key.
 type joinKey struct {
 	joinCell
+	name    joinKeyName
 	records []JoinRecord
 	limit   int // of records under one ticket
 	// ticket is that of the first n records, once they may have been sent.
 	ticket []byte
 	n      int
+	// wire is what is sent for them, or nil while the key's stored records must be read
+	// first. checked says that it has retractions that must match.
+	wire    []*keelstatepb.JoinRecord
+	checked bool
 	// joined have rows to deliver, oldest first.
 	joined []*joinTicket
 }
@@ -126,9 +132,12 @@ func (b *joinBuffer) send(ctx context.Context, keys []*joinKey) error {
 	}
 	for _, k := range keys {
 		m := k.state.mutation(k.key, keelstatepb.MutationOp_MUTATION_OP_JOIN, nil)
-		m.pb.Value = k.ticket
-		for _, r := range k.records[:k.n] {
-			m.pb.Records, m.bytes = append(m.pb.Records, r.toWire(b.kind)), m.bytes+len(r.encoded)
+		if k.checked {
+			m.pb.Op = keelstatepb.MutationOp_MUTATION_OP_JOIN_CHECKED
+		}
+		m.pb.Value, m.pb.Records = k.ticket, k.wire
+		for _, r := range k.wire {
+			m.bytes += len(r.Value)
 		}
 		batch.Add(m)
 	}
@@ -139,7 +148,7 @@ func (b *joinBuffer) send(ctx context.Context, keys []*joinKey) error {
 	var failure error
 	for _, part := range result.Parts {
 		if part.Err != nil {
-			if failure == nil {
+			if !giveUpGuesses(keys, part) && failure == nil {
 				failure = b.shrink(keys, part.Err)
 			}
 			continue
@@ -147,7 +156,7 @@ func (b *joinBuffer) send(ctx context.Context, keys []*joinKey) error {
 		for _, i := range part.Ordinals {
 			k := keys[i]
 			k.joined = append(k.joined, &joinTicket{of: k, ticket: k.ticket, era: during, incarnation: part.Token.Incarnation})
-			k.records, k.ticket = k.records[k.n:], nil
+			k.records, k.ticket, k.wire = k.records[k.n:], nil, nil
 		}
 	}
 	if errors.Is(err, ErrIncarnation) {
@@ -158,56 +167,19 @@ func (b *joinBuffer) send(ctx context.Context, keys []*joinKey) error {
 
 // issueTickets decides what the next mutation of each key holds.
 func (b *joinBuffer) issueTickets(ctx context.Context, keys []*joinKey) error {
-	keys = where(keys, func(k *joinKey) bool { return k.ticket == nil })
 	lookups, ctx := errgroup.WithContext(ctx)
 	lookups.SetLimit(maxJoinLookups)
 	for _, k := range keys {
-		k.n = min(k.limit, len(k.records))
-		if slices.ContainsFunc(k.records[:k.n], func(r JoinRecord) bool { return r.retract && b.reencode[r.side()] != nil }) {
+		switch {
+		case k.ticket == nil:
+			k.n, k.ticket = min(k.limit, len(k.records)), make([]byte, joinfmt.TicketBytes)
+			_, _ = rand.Read(k.ticket) // never fails
+			b.guessRetractions(k)
+		case k.wire == nil:
 			lookups.Go(func() error { return b.matchRetractions(ctx, k) })
 		}
 	}
-	if err := lookups.Wait(); err != nil {
-		return err
-	}
-	for _, k := range keys {
-		k.ticket = make([]byte, joinfmt.TicketBytes)
-		_, _ = rand.Read(k.ticket) // never fails
-	}
-	return nil
-}
-
-// matchRetractions gives each retraction the bytes under which its record is stored.
-func (b *joinBuffer) matchRetractions(ctx context.Context, k *joinKey) error {
-	c, cl := b.state.client, k.state.cell(k.key)
-	group, err := c.groupOf(ctx, &cl)
-	if err != nil {
-		return err
-	}
-	sides := [2]*storedValues{newStoredValues(b.reencode[0]), newStoredValues(b.reencode[1])}
-	scan := &keelstatepb.ScanRequest{State: cl.state, FilterKey: true, Key: cl.key, FilterNamespace: true, Namespace: cl.namespace, Peek: true}
-	for item, err := range c.scanGroups(ctx, scan, group) {
-		if err != nil {
-			return err
-		}
-		userKey := item.GetEntry().GetUserKey()
-		if len(userKey) > 0 && userKey[0] > joinfmt.TagRight {
-			break
-		}
-		if r, err := joinfmt.ParseRecord(item.GetEntry().GetValue()); err == nil { // else the shard names the problem
-			sides[r.Flags&joinfmt.Right].add(r.Value)
-		}
-	}
-	for i := range k.records[:k.n] {
-		switch r := &k.records[i]; {
-		case b.reencode[r.side()] == nil:
-		case r.retract:
-			r.encoded = sides[r.side()].take(r.encoded)
-		default:
-			sides[r.side()].add(r.encoded)
-		}
-	}
-	return nil
+	return lookups.Wait()
 }
 
 // shrinkRequest handles a batch that was not sent. Stored records may be larger than the
