@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -153,7 +154,7 @@ func TestFilesAndManifestStayBoundedUnderManySmallCheckpoints(t *testing.T) {
 	s := openTest(t, newTestDriver(t, Options{}), dir)
 	must(t, s.EnsureFamily(1, collected))
 	for i := range uint64(checkpoints) {
-		put(t, s, 1, string(inCell(i)), "v")
+		put(t, s, 1, string(inCell(i))+strings.Repeat("k", 100), "v")
 		if i%50 != 49 { // a flush is the part of a checkpoint that makes files
 			must(t, s.Flush())
 			continue
@@ -164,7 +165,7 @@ func TestFilesAndManifestStayBoundedUnderManySmallCheckpoints(t *testing.T) {
 		must(t, err)
 		info, err := os.Stat(manifests[0])
 		must(t, err)
-		if info.Size() > 40<<10 {
+		if info.Size() > 72<<10 {
 			t.Fatalf("checkpoint %d has a MANIFEST of %d bytes", i, info.Size())
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"runtime"
 	"sync"
 
 	"github.com/keelstate/keelstate/engine"
@@ -55,7 +56,8 @@ type Options struct {
 	FilterOf func(engine.FamilyID, engine.FamilyOptions) FilterMode
 	// MaxOpenFiles bounds the open SST files of one store; default 256.
 	MaxOpenFiles int
-	// BackgroundJobs bounds the flushes and compactions at one time; default 2.
+	// BackgroundJobs bounds the flushes and compactions at one time; default 2 more than
+	// half of the processors, from 3 to 16.
 	BackgroundJobs int
 	// MaxSuccessiveMerges bounds the operands of one key in a memtable: one more
 	// is folded at the write, so that reading a hot key stays cheap. Default 64
@@ -84,7 +86,7 @@ func (o *Options) EnsureDefaults() {
 		o.MaxOpenFiles = 256
 	}
 	if o.BackgroundJobs == 0 {
-		o.BackgroundJobs = 2
+		o.BackgroundJobs = 2 + min(max(runtime.GOMAXPROCS(0)/2, 1), 14)
 	}
 	if o.MaxSuccessiveMerges == 0 {
 		o.MaxSuccessiveMerges = 64

@@ -144,6 +144,13 @@ ks_status ks_merge_small_files(ks_store* s, ks_family* f);
 // The number of range deletions that were written since a flush last began.
 uint64_t ks_range_deletions(ks_store* s);
 
+// The most files on level 0 among the families that were written since the last call, or had
+// at least many then.
+uint64_t ks_level0_files(ks_store* s, uint64_t many);
+
+// Keeps this thread from syncing what is under a path, until it is called with NULL.
+void ks_skip_syncs_under(const char* path);
+
 // The keys in [lo, hi), or from lo on if has_hi is 0.
 typedef struct {
   const char *lo, *hi;
@@ -201,6 +208,8 @@ void ks_hold_compactions_for_test(int hold);
 // For tests: one fact about each object, as C++ sees it through the C handle. The
 // receiver frees the text by free().
 char* ks_describe_for_test(void* options, void* db, void* family, void* snapshot, void* batch);
+// For tests: whether our file checksum is RocksDB's, for data that is fed in two parts.
+int ks_checksums_agree_for_test(const char* data, size_t len, size_t cut);
 // For tests: length of the prefix of a key.
 size_t ks_prefix_for_test(uint8_t width, const char* key, size_t len);
 

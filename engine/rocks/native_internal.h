@@ -52,6 +52,8 @@ ks_status Guarded(F f) {
 // NewLog is what a database that is opened in dir writes its LOG with.
 std::shared_ptr<rocksdb::Logger> NewLog(const std::string& dir);
 
+std::shared_ptr<rocksdb::FileChecksumGenFactory> NewFileChecksums();
+
 // The Env of all stores (native_env.cc).
 rocksdb::Env* StoreEnv();
 
@@ -108,6 +110,7 @@ struct ks_family : keelstate::Counted {
   const std::shared_ptr<keelstate::Switches> switches = std::make_shared<keelstate::Switches>();
   mutable std::atomic<uint64_t> gets{0}, prefix_scans{0}, absent{0}, ordered_scans{0};  // see ks_usage
   mutable std::atomic<bool> written{true};  // see ks_family_take_written
+  mutable std::atomic<bool> watched{true};  // see ks_level0_files
   // Both are borrowed from grocksdb.
   rocksdb::DB* db = nullptr;
   rocksdb::ColumnFamilyHandle* handle = nullptr;

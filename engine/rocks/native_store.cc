@@ -185,6 +185,7 @@ static ks_status Build(ks_store* s, const char* p, size_t n, rocksdb::WriteBatch
       if (it == s->families.end()) return MakeStatus(KS_NO_FAMILY, "family " + std::to_string(id));
       f = it->second;
       f->written.store(true, std::memory_order_relaxed);
+      f->watched.store(true, std::memory_order_relaxed);
       last = id;
     }
     if (kind == 3) s->watch->range_deletions++;
@@ -236,7 +237,7 @@ ks_store* ks_store_new(ks_driver* d, const char* dir, void* options) {
   auto s = new ks_store();
   rocksdb::Options& o = OptionsOf(options);
   o.write_buffer_manager = d->buffers;
-  o.file_checksum_gen_factory = rocksdb::GetFileChecksumGenCrc32cFactory();
+  o.file_checksum_gen_factory = NewFileChecksums();
   o.info_log = NewLog(dir);
   o.env = StoreEnv();
   o.fail_if_options_file_error = false;

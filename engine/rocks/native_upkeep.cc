@@ -1,4 +1,4 @@
-// The merging of small files.
+// The merging of small files, and the counts that upkeep.go and throttle.go act on.
 //
 // RocksDB moves a file that overlaps no other down without rewriting it. Keys that only
 // ascend, as those of a list do, would leave one file for every flush.
@@ -63,6 +63,19 @@ int ks_family_take_written(ks_family* f) { return f->written.exchange(false); }
 
 ks_status ks_merge_small_files(ks_store* s, ks_family* f) {
   return Guarded([&] { return FromRocks(MergeSmallFiles(s, *f)); });
+}
+
+uint64_t ks_level0_files(ks_store* s, uint64_t many) {
+  std::lock_guard<std::mutex> lock(s->mu);
+  uint64_t most = 0;
+  std::string text;
+  for (auto& [id, f] : s->families) {
+    if (!f->watched.load() || !s->db->GetProperty(f->handle, "rocksdb.num-files-at-level0", &text)) continue;
+    const uint64_t files = strtoull(text.c_str(), nullptr, 10);
+    f->watched.store(files >= many);
+    most = std::max(most, files);
+  }
+  return most;
 }
 
 uint64_t ks_range_deletions(ks_store* s) { return s->watch->range_deletions.load(); }

@@ -77,7 +77,7 @@ func (d *Driver) openFamilies(dir, abs string, names []string, readOnly bool) (*
 	if _, ok := seen[engine.MetaFamily]; !ok {
 		return nil, fmt.Errorf("no metadata family: %w", base.ErrCorrupt)
 	}
-	c, dbOptions, err := d.databaseOptions(dir)
+	c, dbOptions, err := d.databaseOptions(dir, len(names))
 	if err != nil {
 		return nil, err
 	}

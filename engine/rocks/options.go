@@ -26,7 +26,7 @@ const (
 
 // databaseOptions returns the native part of a store and the options to open it
 // with. The caller frees both.
-func (d *Driver) databaseOptions(dir string) (*C.ks_store, *grocksdb.Options, error) {
+func (d *Driver) databaseOptions(dir string, families int) (*C.ks_store, *grocksdb.Options, error) {
 	// These two have no setter. Close discards unflushed data, which the Raft log
 	// holds, and RocksDB never resumes after a background error.
 	o, err := grocksdb.GetOptionsFromString(nil, "avoid_flush_during_shutdown=true;max_bgerror_resume_count=0")
@@ -40,10 +40,14 @@ func (d *Driver) databaseOptions(dir string) (*C.ks_store, *grocksdb.Options, er
 	o.SetEnablePipelinedWrite(false)
 	o.SetMaxOpenFiles(d.options.MaxOpenFiles)
 	o.SetMaxFileOpeningThreads(1)
-	o.SetMaxBackgroundJobs(d.options.BackgroundJobs)
+	// Writers wait for flushes, so one store's flush should not queue behind another's.
+	flushes := max(min(2, d.options.BackgroundJobs-1), d.options.BackgroundJobs/4, 1)
+	o.SetMaxBackgroundFlushes(flushes)
+	o.SetMaxBackgroundCompactions(max(d.options.BackgroundJobs-flushes, 1))
 	o.SetMaxSubcompactions(1)
+	o.CompactionReadaheadSize(1 << 20) // files are opened for random reads, so the kernel reads no further
 	o.SetBytesPerSync(1 << 20)
-	o.SetMaxManifestFileSize(manifestLimit(dir))
+	o.SetMaxManifestFileSize(manifestLimit(dir, families))
 	o.SetInfoLogLevel(grocksdb.WarnInfoLogLevel)
 	o.SetKeepLogFileNum(2)
 	o.SetStatsDumpPeriodSec(0)
@@ -57,10 +61,10 @@ func (d *Driver) databaseOptions(dir string) (*C.ks_store, *grocksdb.Options, er
 // manifestLimit is the size at which RocksDB starts a new MANIFEST without the history of
 // the old one. Every checkpoint copies the MANIFEST, so it should be short. But while the
 // live files alone need more, every change writes a new one.
-func manifestLimit(dir string) uint64 {
-	const least, perFile = 32 << 10, 512
+func manifestLimit(dir string, families int) uint64 {
+	const least, perFile, perFamily = 64 << 10, 512, 256
 	files, _ := os.ReadDir(dir) // opening the store reports the error
-	return uint64(least + perFile*len(files))
+	return uint64(least + perFile*len(files) + perFamily*families)
 }
 
 // newFamily returns a family that has no column family yet, and the options to
@@ -114,6 +118,7 @@ func (d *Driver) familyOptions(use engine.Use, bufferBytes uint64) *grocksdb.Opt
 	o.SetMaxWriteBufferNumber(3)
 	o.SetTargetFileSizeBase(targetFileBytes)
 	o.SetMaxBytesForLevelBase(64 << 20)
+	o.SetMaxBytesForLevelMultiplier(5) // 10 saves a tenth of the space, and rewrites about twice as much
 	o.SetLevelCompactionDynamicLevelBytes(true)
 	o.SetCompressionPerLevel(compression(o.GetNumLevels()))
 

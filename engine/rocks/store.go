@@ -6,8 +6,6 @@ import "C"
 import (
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -16,7 +14,6 @@ import (
 	"github.com/linxGnu/grocksdb"
 
 	"github.com/keelstate/keelstate/engine"
-	"github.com/keelstate/keelstate/engine/internal/durable"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/failpoint"
 )
@@ -43,6 +40,7 @@ type Store struct {
 	// altering keeps a family from being dropped while its options change. It is taken last.
 	altering sync.Mutex
 	upkeep   upkeep
+	throttle throttle
 
 	mu struct {
 		sync.Mutex
@@ -209,6 +207,7 @@ func (s *Store) Write(b *engine.Batch) error {
 	if len(p) == 0 {
 		return nil
 	}
+	s.pay()
 	write := func() error { return s.writePacked(p) }
 	if err := s.waitForSpace(write); err != nil {
 		return fmt.Errorf("writing batch of %d operations: %w", b.Len(), err)
@@ -231,70 +230,6 @@ func (s *Store) Flush() error {
 	failpoint.Hit("rocks.flush.end")
 	s.startUpkeep()
 	return nil
-}
-
-// BeginCheckpoint implements engine.Store: hard links are quick, so the whole
-// checkpoint is made at once.
-func (s *Store) BeginCheckpoint(dir string) (func() error, error) {
-	if err := s.Checkpoint(dir); err != nil {
-		return nil, err
-	}
-	return func() error { return nil }, nil
-}
-
-// Checkpoint implements engine.Store. SST files are hard-linked, so dir must be
-// on the store's volume.
-func (s *Store) Checkpoint(dir string) error {
-	if err := s.enter("making checkpoint"); err != nil {
-		return err
-	}
-	defer s.gate.leave()
-	if err := s.checkpoint(dir); err != nil {
-		return fmt.Errorf("making checkpoint %s of store %s: %w", dir, s.dir, err)
-	}
-	return nil
-}
-
-// makingSuffix ends the name of a checkpoint that is not complete.
-const makingSuffix = ".making"
-
-func (s *Store) checkpoint(dir string) error {
-	if _, err := os.Lstat(dir); err == nil {
-		return fmt.Errorf("it exists: %w", base.ErrConflict)
-	} else if !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("%w: %w", base.ErrDiskFailed, err)
-	}
-	parent := filepath.Dir(dir)
-	if err := durable.Mkdir(parent); err != nil {
-		return err
-	}
-	if err := failpoint.Err("rocks.checkpoint.begin"); err != nil {
-		return err
-	}
-	making := dir + makingSuffix
-	// RocksDB itself works in a directory with a further suffix.
-	for _, left := range []string{making, making + ".tmp"} {
-		if err := os.RemoveAll(left); err != nil {
-			return fmt.Errorf("removing what a crash left: %w: %w", base.ErrDiskFailed, err)
-		}
-	}
-	if err := s.makeCheckpoint(making); err != nil {
-		return errors.Join(err, os.RemoveAll(making))
-	}
-	failpoint.Hit("rocks.checkpoint.before-rename")
-	if err := os.Rename(making, dir); err != nil {
-		return errors.Join(fmt.Errorf("%w: %w", base.ErrDiskFailed, err), os.RemoveAll(making))
-	}
-	return durable.SyncDir(parent)
-}
-
-func (s *Store) makeCheckpoint(dir string) error {
-	if err := s.orReopen(s.linkFiles(dir)); err != nil {
-		return err
-	}
-	failpoint.Hit("rocks.checkpoint.files-linked")
-	s.startUpkeep()
-	return engine.WriteMarker(dir, marker)
 }
 
 // Compact implements engine.Store. Close ends it early with base.ErrClosed.

@@ -64,3 +64,8 @@ func nativeDescribe(o *grocksdb.Options, db *grocksdb.DB, f *grocksdb.ColumnFami
 	defer C.free(unsafe.Pointer(text))
 	return C.GoString(text)
 }
+
+// checksumsAgree reports whether our file checksum is RocksDB's.
+func checksumsAgree(data []byte, cut int) bool {
+	return C.ks_checksums_agree_for_test(chars(data), C.size_t(len(data)), C.size_t(cut)) != 0
+}

@@ -53,6 +53,7 @@ func (s *Store) writePacked(packed []byte) error {
 		return err
 	}
 	defer s.noteWrite(len(packed))
+	defer s.charge(len(packed))
 	return s.writeLocked(w.batch)
 }
 
