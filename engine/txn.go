@@ -14,7 +14,8 @@ import (
 // below, with merges folded. Nothing is written below; Write the Batch to a
 // store for that, then Reset.
 //
-// Point reads and writes cost one hash lookup. Families that are scanned or
+// Writes only go into the Batch, and enter the overlay at the next read, so a batch that
+// reads nothing pays for none. A point read costs one hash lookup. Families that are scanned or
 // range-deleted get an ordered index besides, from the first such call on until
 // Reset.
 //
@@ -37,6 +38,8 @@ type Txn struct {
 	newest   *overlay // the family used last
 	mem      arena
 
+	// shown is how many bytes of the batch the overlays show.
+	shown int
 	// undo is kept from the first Mark on: nothing rolls back further.
 	marked     bool
 	undo       []undoRecord
@@ -47,13 +50,13 @@ type Txn struct {
 // with a Rollback to an earlier Mark.
 type Mark struct {
 	generation   uint64
-	undo         int
 	bytes, count int
 }
 
 // undoRecord takes back one change of an overlay: of a cell if cell is set,
 // else of the range deletions.
 type undoRecord struct {
+	at     int // where its operation starts in the batch
 	in     *overlay
 	cell   *cell
 	before version
@@ -79,7 +82,7 @@ func (t *Txn) Reset(r Reader) {
 	}
 	t.mem = arena{}
 	clear(t.undo)
-	t.undo, t.marked = t.undo[:0], false
+	t.undo, t.marked, t.shown = t.undo[:0], false, 0
 	t.generation++
 }
 
@@ -87,17 +90,18 @@ func (t *Txn) Reset(r Reader) {
 func (t *Txn) Mark() Mark {
 	t.marked = true
 	b, n := t.batch.position()
-	return Mark{generation: t.generation, undo: len(t.undo), bytes: b, count: n}
+	return Mark{generation: t.generation, bytes: b, count: n}
 }
 
 // Rollback takes back everything since m. It panics if m is not a Mark of this
 // Txn since its Reset, which is a mistake of the caller.
 func (t *Txn) Rollback(m Mark) {
-	if m.generation != t.generation || m.undo > len(t.undo) || m.bytes > len(t.batch.buf) {
+	if m.generation != t.generation || m.bytes > len(t.batch.buf) {
 		panic("engine: rolling back to a mark that has ended")
 	}
-	for i := len(t.undo) - 1; i >= m.undo; i-- {
-		u := &t.undo[i]
+	kept := len(t.undo)
+	for ; kept > 0 && t.undo[kept-1].at >= m.bytes; kept-- {
+		u := &t.undo[kept-1]
 		if u.cell == nil {
 			u.in.ranges = u.ranges
 			continue
@@ -107,32 +111,50 @@ func (t *Txn) Rollback(m Mark) {
 			u.in.reindex(u.cell)
 		}
 	}
-	clear(t.undo[m.undo:])
-	t.undo = t.undo[:m.undo]
+	clear(t.undo[kept:])
+	t.undo, t.shown = t.undo[:kept], min(t.shown, m.bytes)
 	t.batch.truncate(m.bytes, m.count)
 }
 
 // Put sets key to value.
-func (t *Txn) Put(f FamilyID, key, value []byte) {
-	t.batch.Put(f, key, value)
-	o := t.overlay(f)
-	t.set(o, t.cell(o, key), version{kind: versionPut, value: t.mem.clone(value)})
-}
+func (t *Txn) Put(f FamilyID, key, value []byte) { t.batch.Put(f, key, value) }
 
 // Delete removes key; an absent key is no error.
-func (t *Txn) Delete(f FamilyID, key []byte) {
-	t.batch.Delete(f, key)
-	o := t.overlay(f)
-	t.set(o, t.cell(o, key), version{kind: versionDeleted})
-}
+func (t *Txn) Delete(f FamilyID, key []byte) { t.batch.Delete(f, key) }
 
 // DeleteRange removes all keys in [lo, hi); nothing if hi is not above lo.
 func (t *Txn) DeleteRange(f FamilyID, lo, hi []byte) {
-	if bytes.Compare(lo, hi) >= 0 {
-		return
+	if bytes.Compare(lo, hi) < 0 {
+		t.batch.DeleteRange(f, lo, hi)
 	}
-	t.batch.DeleteRange(f, lo, hi)
-	o := t.overlay(f)
+}
+
+// Merge folds operand into key with the family's MergeKind. A key or operand
+// that cannot be folded shows as an error of the next read of the key; the
+// store refuses it too.
+func (t *Txn) Merge(f FamilyID, key, operand []byte) { t.batch.Merge(f, key, operand) }
+
+// show brings the overlays up to the end of the batch.
+func (t *Txn) show() {
+	rest := Batch{buf: t.batch.buf[t.shown:]}
+	_ = rest.Each(func(kind OpKind, f FamilyID, key, value []byte) error { // the batch has packed them itself
+		switch o := t.overlay(f); kind {
+		case OpPut:
+			t.set(o, t.cell(o, key), version{kind: versionPut, value: t.mem.clone(value)})
+		case OpDelete:
+			t.set(o, t.cell(o, key), version{kind: versionDeleted})
+		case OpDeleteRange:
+			t.hideRange(o, key, value)
+		case OpMerge:
+			c := t.cell(o, key)
+			t.set(o, c, t.merged(o, c, value))
+		}
+		t.shown += opHeader + len(key) + len(value)
+		return nil
+	})
+}
+
+func (t *Txn) hideRange(o *overlay, lo, hi []byte) {
 	o.buildIndex()
 	var within []*cell
 	for cur := o.cursor(o.index, lo, hi, false); cur.Next(); {
@@ -142,19 +164,9 @@ func (t *Txn) DeleteRange(f FamilyID, lo, hi []byte) {
 		t.set(o, c, version{kind: versionDeleted})
 	}
 	if t.marked {
-		t.undo = append(t.undo, undoRecord{in: o, ranges: o.ranges})
+		t.undo = append(t.undo, undoRecord{at: t.shown, in: o, ranges: o.ranges})
 	}
 	o.ranges = addSpan(o.ranges, lo, hi)
-}
-
-// Merge folds operand into key with the family's MergeKind. A key or operand
-// that cannot be folded shows as an error of the next read of the key; the
-// store refuses it too.
-func (t *Txn) Merge(f FamilyID, key, operand []byte) {
-	t.batch.Merge(f, key, operand)
-	o := t.overlay(f)
-	c := t.cell(o, key)
-	t.set(o, c, t.merged(o, c, operand))
 }
 
 // merged is the version of c after operand. Since folds are associative,
@@ -251,6 +263,7 @@ func (t *Txn) MultiGet(f FamilyID, keys [][]byte) ([][]byte, error) {
 
 // find returns the overlay of f if this batch wrote in f, else nil.
 func (t *Txn) find(f FamilyID) *overlay {
+	t.show()
 	o := t.newest
 	if o == nil || o.id != f {
 		if o = t.families[f]; o == nil {
@@ -292,7 +305,7 @@ func (t *Txn) cell(o *overlay, key []byte) *cell {
 
 func (t *Txn) set(o *overlay, c *cell, v version) {
 	if t.marked {
-		t.undo = append(t.undo, undoRecord{in: o, cell: c, before: c.version})
+		t.undo = append(t.undo, undoRecord{at: t.shown, in: o, cell: c, before: c.version})
 	}
 	c.version = v
 	if o.index != nil {
