@@ -16,6 +16,10 @@ const spareInterval = 5 * time.Millisecond
 
 // Feed is what a pipeline needs of a leader to pace its appends.
 type Feed interface {
+	// Leads reports whether the replica leads in a term.
+	Leads(term uint64) bool
+	// Last returns the end of the log, with the entries that are being stored.
+	Last() uint64
 	// Committed returns the commit index.
 	Committed() uint64
 	// Extend adds the entries that follow those of m, as many as an append takes, and the

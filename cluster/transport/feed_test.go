@@ -10,8 +10,13 @@ import (
 )
 
 // countedLog is a leader's log of empty entries, of which an append takes four.
-type countedLog struct{ last, committed atomic.Uint64 }
+type countedLog struct {
+	last, committed atomic.Uint64
+	deposed         atomic.Bool
+}
 
+func (l *countedLog) Leads(uint64) bool { return !l.deposed.Load() }
+func (l *countedLog) Last() uint64      { return l.last.Load() }
 func (l *countedLog) Committed() uint64 { return l.committed.Load() }
 
 func (l *countedLog) Extend(m *raft.AppendEntriesRequest) bool {

@@ -92,6 +92,8 @@ type Group struct {
 		urgent []inbound // votes, heartbeats, TimeoutNow: before the appends
 		bulk   []inbound // appends and installs, in order of arrival
 		bytes  int       // of bulk
+		// pipelines are the open ones, by follower.
+		pipelines map[raft.ServerID]*pipeline
 	}
 	wake chan struct{} // one slot: something waits
 }
@@ -118,6 +120,7 @@ type inbound struct {
 // base.ErrConflict if the group is registered already: close the old one first.
 func (t *Transport) Group(id base.GroupID, o GroupOptions) (*Group, error) {
 	g := &Group{t: t, id: id, opts: o, consumer: make(chan raft.RPC), done: make(chan struct{}), wake: make(chan struct{}, 1)}
+	g.mu.pipelines = make(map[raft.ServerID]*pipeline)
 	g.ctx, g.cancel = context.WithCancel(t.ctx)
 	g.muted.Store(o.Muted)
 	t.mu.Lock()
@@ -346,10 +349,7 @@ func (g *Group) SetHeartbeatHandler(func(raft.RPC)) {}
 // AppendEntries implements raft.Transport.
 func (g *Group) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if isHeartbeat(args) {
-		g.awaitBeat()
-		return g.small(target, typeAppend, putAppend(beginFrame(128), id, args), args, func(b []byte) error {
-			return decodeAppendResponse(b, resp)
-		}, resp)
+		return g.beat(id, target, args, resp)
 	}
 	for _, part := range splitAppend(args) {
 		ctx, cancel := context.WithTimeout(g.ctx, g.t.opts.AppendTimeout)

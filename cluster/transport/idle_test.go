@@ -2,6 +2,7 @@ package transport
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -59,4 +60,41 @@ func TestSuccessNeedsTheLeadersOwnLog(t *testing.T) {
 	if wantIs(t, f.Error(), base.ErrDiskFailed); len(p.Consumer()) > 0 {
 		t.Error("the success was passed on")
 	}
+}
+
+func TestIdleLeaderKeepsRaftsGoroutinesWaiting(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const beat = 100 * time.Millisecond
+		log := &countedLog{}
+		log.last.Store(2)
+		g, p := leaderAmongMany(t, GroupOptions{Beat: beat, Feed: log})
+		repeat := func() error {
+			_, err := p.AppendEntries(&raft.AppendEntriesRequest{RPCHeader: header("a"), PrevLogEntry: 2, LeaderCommitIndex: 2}, new(raft.AppendEntriesResponse))
+			return err
+		}
+		if err := repeat(); err != nil {
+			t.Fatal(err)
+		}
+		<-p.Consumer()
+		appended, beaten := make(chan error, 1), make(chan error, 1)
+		go func() { appended <- repeat() }()
+		go func() {
+			beaten <- g.AppendEntries("b/1", "b", &raft.AppendEntriesRequest{RPCHeader: header("a")}, new(raft.AppendEntriesResponse))
+		}()
+		for range 5 {
+			if f := <-p.Consumer(); !f.Response().Success || len(f.Request().Entries) > 0 || len(appended)+len(beaten) > 0 {
+				t.Fatalf("a beat gave %+v; %d appends and %d heartbeats have returned", f.Response(), len(appended), len(beaten))
+			}
+		}
+		start := time.Now()
+		log.last.Store(3)
+		g.Appended()
+		if err := <-appended; err != nil || time.Since(start) > 0 {
+			t.Errorf("a new entry waited for %v: %v", time.Since(start), err)
+		}
+		log.deposed.Store(true)
+		if err := <-beaten; err != nil || len(p.Consumer()) > 0 {
+			t.Errorf("a former leader went on with %d heartbeats: %v", len(p.Consumer()), err)
+		}
+	})
 }

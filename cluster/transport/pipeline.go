@@ -33,6 +33,7 @@ type pipeline struct {
 	inflight chan *appendFuture     // in order; as many slots as slots
 	ready    chan raft.AppendFuture // Consumer; as many slots as slots
 	done     chan struct{}          // closed when the pipeline ends
+	news     chan struct{}          // one slot: the log has grown
 	once     sync.Once
 	cause    atomic.Pointer[error] // why it ended
 }
@@ -80,11 +81,14 @@ func (g *Group) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddres
 	p := &pipeline{
 		g: g, id: id, target: target, conn: conn,
 		slots: make(chan struct{}, n), inflight: make(chan *appendFuture, n),
-		ready: make(chan raft.AppendFuture, n), done: make(chan struct{}),
+		ready: make(chan raft.AppendFuture, n), done: make(chan struct{}), news: make(chan struct{}, 1),
 	}
 	if !g.t.spawn(p.run) {
 		return nil, fmt.Errorf("opening a pipeline of group %s: %w", g.id, base.ErrClosed)
 	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.mu.pipelines[id] = p
 	return p, nil
 }
 
@@ -101,6 +105,7 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 	}
 	p.holdBack(args)
 	if p.redundant(args) {
+		p.rest(args)
 		return unsentFuture(args, resp), nil
 	}
 	if p.g.opts.Feed != nil && len(args.Entries) > 1 && p.g.opts.Feed.Extend(args) {
@@ -145,6 +150,11 @@ func (p *pipeline) Consumer() <-chan raft.AppendFuture { return p.ready }
 // Close implements raft.AppendPipeline.
 func (p *pipeline) Close() error {
 	p.end(raft.ErrPipelineShutdown)
+	p.g.mu.Lock()
+	defer p.g.mu.Unlock()
+	if p.g.mu.pipelines[p.id] == p {
+		delete(p.g.mu.pipelines, p.id)
+	}
 	return nil
 }
 

@@ -21,6 +21,8 @@ type earlyLog struct {
 	// replicated reports whether this replica leads and needs another voter to commit.
 	replicated func() bool
 	spawn      func(func())
+	// appended is told when entries have become visible; may be nil.
+	appended func()
 	// pending stays set if its write fails, so everything after it fails too.
 	pending atomic.Pointer[pendingBatch]
 }
@@ -38,6 +40,9 @@ func (l *earlyLog) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log{
 func (l *earlyLog) StoreLogs(entries []*raft.Log) error {
 	if err := l.drain(); err != nil {
 		return err
+	}
+	if l.appended != nil {
+		defer l.appended()
 	}
 	// raft changes the quorum right after it has stored a configuration.
 	if len(entries) == 0 || slices.ContainsFunc(entries, func(e *raft.Log) bool { return e.Type != raft.LogCommand }) || !l.replicated() {

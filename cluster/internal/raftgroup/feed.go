@@ -8,6 +8,16 @@ const maxAppendEntries = 64
 // feed implements transport.Feed.
 type feed struct{ g *Group }
 
+func (f feed) Leads(term uint64) bool {
+	r := f.g.startedRaft()
+	return r != nil && r.State() == raft.Leader && f.g.Guard.HighestTerm() == term
+}
+
+func (f feed) Last() uint64 {
+	last, _ := f.g.early.LastIndex() // a log that has failed stops the group
+	return last
+}
+
 func (f feed) Committed() uint64 {
 	if r := f.g.startedRaft(); r != nil {
 		return r.CommitIndex()
@@ -29,7 +39,7 @@ func (f feed) Extend(m *raft.AppendEntriesRequest) (full bool) {
 		entries = append(entries, e)
 	}
 	// Another leader can change this log or its commit index only after a higher term is stored.
-	if r.State() != raft.Leader || f.g.Guard.HighestTerm() != m.Term {
+	if !f.Leads(m.Term) {
 		return false
 	}
 	m.Entries, m.LeaderCommitIndex = entries, commit

@@ -168,6 +168,7 @@ func (g *Group) Start(t *transport.Transport, h Hooks, bootstrap *raft.Configura
 	if err != nil {
 		return fmt.Errorf("starting group %s: %w", g.ID, err)
 	}
+	g.early.appended = wire.Appended
 	g.Wire, g.changed, g.applied, g.stopped = wire, h.Changed, h.Applied, h.Stopped
 	g.ended, g.end = context.WithCancel(context.Background())
 	peers := g.raftTransport(wire)

@@ -32,15 +32,9 @@ func pulsePace(check time.Duration) time.Duration {
 
 // watchPulse looks at the group until it is closed.
 func (g *Group) watchPulse() {
-	tick := time.NewTicker(pulsePace(g.opts.CheckInterval))
-	defer tick.Stop()
-	for {
+	g.FeelPulse()
+	for range Ticks(g.Ctx, pulsePace(g.opts.CheckInterval)) {
 		g.FeelPulse()
-		select {
-		case <-g.Ctx.Done():
-			return
-		case <-tick.C:
-		}
 	}
 }
 

@@ -25,6 +25,9 @@ type readIndexer struct {
 	// ctx ends with the replica.
 	ctx context.Context
 
+	// wake has one slot: a read waits.
+	wake chan struct{}
+
 	wg sync.WaitGroup
 	mu struct {
 		sync.Mutex
@@ -45,7 +48,7 @@ type readIndexer struct {
 const maxReadLinger = 250 * time.Microsecond
 
 func newReadIndexer(ctx context.Context, round func(context.Context) readPoint) *readIndexer {
-	return &readIndexer{ctx: ctx, round: round}
+	return &readIndexer{ctx: ctx, round: round, wake: make(chan struct{}, 1)}
 }
 
 // wait returns the index that a read which arrived now must see applied.
@@ -65,6 +68,10 @@ func (r *readIndexer) wait(ctx context.Context) (uint64, error) {
 		r.mu.running = true
 		r.wg.Add(1)
 		go r.run()
+	}
+	select {
+	case r.wake <- struct{}{}:
+	default:
 	}
 	r.mu.Unlock()
 	select {
@@ -88,12 +95,19 @@ func (r *readIndexer) run() {
 		r.mu.Lock()
 		batch := r.mu.waiting
 		r.mu.waiting, r.mu.full = nil, nil
-		if len(batch) == 0 {
+		if len(batch) == 0 && r.ctx.Err() != nil {
 			r.mu.running = false
 			r.mu.Unlock()
 			return
 		}
 		r.mu.Unlock()
+		if len(batch) == 0 { // it stays, because a new goroutine has to grow its stack
+			select {
+			case <-r.wake:
+			case <-r.ctx.Done():
+			}
+			continue
+		}
 		start := time.Now()
 		p := r.round(r.ctx)
 		took := time.Since(start)

@@ -3,7 +3,6 @@ package raftgroup
 import (
 	"errors"
 	"syscall"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -38,14 +37,7 @@ func (g *Group) snapshotLoss(snaps checkedSnapshots) (err error) {
 // otherwise not bring a follower up to date. If a new snapshot does not help, it
 // calls giveUp, which may be nil.
 func (g *Group) watchSnapshot(snaps checkedSnapshots, giveUp func(error)) {
-	tick := time.NewTicker(g.opts.SnapshotCheckInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-g.Ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for range Ticks(g.Ctx, g.opts.SnapshotCheckInterval) {
 		loss := g.snapshotLoss(snaps)
 		if loss == nil {
 			continue

@@ -3,6 +3,8 @@ package replica
 import (
 	"context"
 	"errors"
+	"fmt"
+	"hash/crc32"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -32,14 +34,7 @@ func (r *Replica) Run(rec *meta.Shard) {
 // checkLoop looks after one running replica, beside the others: a peer that
 // does not answer holds up only what waits for it.
 func (r *Replica) checkLoop() {
-	tick := time.NewTicker(r.node.opts.CheckInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-r.Ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for range raftgroup.Ticks(r.Ctx, r.node.opts.CheckInterval) {
 		if v, err := r.host.View(); err == nil && v.Cluster() != nil {
 			r.check(v)
 		}
@@ -123,14 +118,31 @@ const purgeRounds = 5
 // goroutine, then a snapshot, keeping what followers that are a little behind
 // need, and more, up to a bound, for one that is alive and further behind.
 func (r *Replica) snapshotIfLarge() error {
-	// What is kept for a slow follower must not call for a snapshot again and
-	// again: only growth does.
-	grown := r.Log.Bytes() >= r.keptBytes.Load()+r.node.opts.LogMaxBytes-r.node.opts.LogKeepBytes
-	if r.Log.Bytes() < r.node.opts.LogMaxBytes || !grown || !r.snapping.CompareAndSwap(false, true) {
+	due, late := r.node.opts.snapshotSizes(r.ID, r.keptBytes.Load())
+	size := r.Log.Bytes()
+	if size < due {
 		return nil
 	}
-	r.Spawn(r.snapshotAndRelease)
+	if others := r.node.snapshots.Add(1) - 1; others > 0 && size < late || !r.snapping.CompareAndSwap(false, true) {
+		r.node.snapshots.Add(-1)
+		return nil
+	}
+	r.Spawn(func() {
+		defer r.node.snapshots.Add(-1)
+		r.snapshotAndRelease()
+	})
 	return nil
+}
+
+// snapshotSizes returns the size of a log from which it is cut, and the one from which that no
+// longer waits for the node's other snapshots. kept is its size after the last cut.
+func (o *Options) snapshotSizes(shard base.GroupID, kept uint64) (due, late uint64) {
+	// What is kept for a slow follower must not call for a snapshot again and
+	// again: only growth does.
+	growth := o.LogMaxBytes - o.LogKeepBytes
+	late = max(o.LogMaxBytes, kept+growth)
+	// Logs that grow alike would all be cut at once, so each is cut up to a quarter early.
+	return late - uint64(crc32.ChecksumIEEE(fmt.Append(nil, o.NodeID, shard, kept)))%256*(growth/1024), late
 }
 
 // takeSnapshot takes a Raft snapshot and cuts the log behind it, keeping about

@@ -21,6 +21,8 @@ type lag struct {
 	level atomic.Bool
 	// leaderLast is the end of the leader's log when it was last asked.
 	leaderLast atomic.Uint64
+	// memberAt is the index of a configuration that has the replica.
+	memberAt atomic.Uint64
 	// heard is when a leader was last known; at first, when the replica was started.
 	heard raftgroup.Moment
 	// first is what the leader held when it was first asked, 0 before; owned by
@@ -48,6 +50,7 @@ func (r *Replica) watchLag() {
 			pause = r.node.opts.CheckInterval / levelLooks
 		} else {
 			changed = nil
+			pause -= time.Duration(time.Now().UnixNano()) % r.node.opts.CheckInterval // together with the checks
 		}
 		timer := time.NewTimer(pause)
 		select {
@@ -138,10 +141,17 @@ func (r *Replica) behind() string {
 // one, or, before it has heard of any, in the newest that it has.
 func (r *Replica) member() bool {
 	var servers []raft.Server
+	self := func(s raft.Server) bool { return s.ID == raft.ServerID(r.Replica) }
 	if index, conf := r.machine.Configuration(); index > 0 {
+		if index == r.lag.memberAt.Load() { // readiness asks often, and decoding is slow
+			return true
+		}
 		servers = raft.DecodeConfiguration(conf).Servers
+		if slices.ContainsFunc(servers, self) {
+			r.lag.memberAt.Store(index)
+		}
 	} else if f := r.Raft.GetConfiguration(); f.Error() == nil {
 		servers = f.Configuration().Servers
 	}
-	return slices.ContainsFunc(servers, func(s raft.Server) bool { return s.ID == raft.ServerID(r.Replica) })
+	return slices.ContainsFunc(servers, self)
 }

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/keelstate/keelstate/broadcast/meta"
@@ -54,6 +55,8 @@ type Manager struct {
 	handovers chan struct{}
 	// splitOff maps a shard's id to the time.Time of its noteSplit.
 	splitOff sync.Map
+	// snapshots counts those that are being taken for the size of a log.
+	snapshots atomic.Int32
 }
 
 // NewManager returns a manager whose replicas end with ctx.

@@ -21,6 +21,10 @@ import (
 // What splits and merges share on a replica, and the clean-up after them.
 
 type reshaping struct {
+	// tidy and tidyLooks belong to the check loop.
+	tidy      tidied
+	tidyLooks int
+
 	warming preparation
 	merging atomic.Pointer[merging]
 	// settled is the epoch for which settleRange has succeeded.
@@ -90,6 +94,11 @@ func (r *Replica) checkReshaping(v *meta.View) {
 		}
 	}
 	r.startSettling()
+	seen := tidied{v.Revision(), h.AppliedIndex, r.Log.Bytes()}
+	if r.reshaping.tidy == seen && r.reshaping.tidyLooks < maxTidyLooks {
+		r.reshaping.tidyLooks++
+		return
+	}
 	unused, _, err := r.frozenDirs(v, h)
 	if dir := r.node.splitDir(r.ID); h.M != 0 && handover.Kept(dir) {
 		unused = append(unused, dir)
@@ -100,7 +109,19 @@ func (r *Replica) checkReshaping(v *meta.View) {
 	if err != nil && r.Ctx.Err() == nil {
 		r.Logger.Warn("removing what a split or merge left", "error", err)
 	}
+	if err == nil && len(unused) == 0 {
+		r.reshaping.tidy, r.reshaping.tidyLooks = seen, 0
+	}
 }
+
+// tidied is a state of a replica in which nothing was left to remove. While it lasts, only one
+// check in maxTidyLooks reads the directories.
+type tidied struct {
+	revision          base.Revision
+	applied, logBytes uint64
+}
+
+const maxTidyLooks = 10
 
 // frozenDirs returns the kept right shards that no replay of the log can need, and whether
 // the log still has the Absorb entry of another.
