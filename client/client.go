@@ -99,6 +99,9 @@ func Open(ctx context.Context, endpoints []string, opts ...Option) (*Client, err
 // error says what kept it, for example ErrNotFounded. If every endpoint denies
 // the client, it fails without waiting.
 func (c *Client) Ready(ctx context.Context) error {
+	if c.topo.Load() != nil && c.ctx.Err() == nil { // without the locks of a select
+		return nil
+	}
 	var denied chan struct{}
 	if c.topo.Load() == nil {
 		c.mu.Lock()

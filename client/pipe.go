@@ -4,6 +4,7 @@ import (
 	"context"
 	"runtime"
 	"sync"
+	"time"
 )
 
 // exchange is one request on a pipe and what becomes of its answer.
@@ -46,6 +47,7 @@ type pipe[Q, A any] struct {
 		queue   []*exchange[Q, A]
 		pending map[uint64]*exchange[Q, A] // sent, by tag
 		lastTag uint64
+		linger  linger
 		err     error // set once; the pipe takes nothing more
 	}
 }
@@ -84,7 +86,8 @@ func (p *pipe[Q, A]) enqueue(x *exchange[Q, A]) error {
 		return p.mu.err
 	}
 	p.mu.queue = append(p.mu.queue, x)
-	p.mu.wake.Signal()
+	p.mu.linger.bytes += x.size
+	p.wakeLocked()
 	return nil
 }
 
@@ -99,7 +102,7 @@ func (p *pipe[Q, A]) drop(x *exchange[Q, A]) (unsent bool) {
 	case p.mu.err != nil: // done has been called or is about to be
 		return false
 	case x.sentAs != 0:
-		delete(p.mu.pending, x.sentAs)
+		p.settleLocked(x.sentAs)
 		return false
 	}
 	var none Q
@@ -127,6 +130,7 @@ func (p *pipe[Q, A]) take() []Q {
 	for len(p.mu.queue) == 0 && p.mu.err == nil {
 		p.mu.wake.Wait()
 	}
+	p.lingerLocked()
 	p.gatherLocked()
 	if p.mu.err != nil {
 		return nil
@@ -136,7 +140,7 @@ func (p *pipe[Q, A]) take() []Q {
 		bytes += p.mu.queue[n].size
 		n++
 	}
-	out := make([]Q, 0, n)
+	out, after := make([]Q, 0, n), p.mu.lastTag
 	for _, x := range p.mu.queue[:n] {
 		if x.dropped {
 			continue
@@ -150,6 +154,10 @@ func (p *pipe[Q, A]) take() []Q {
 	rest := copy(p.mu.queue, p.mu.queue[n:])
 	clear(p.mu.queue[rest:])
 	p.mu.queue = p.mu.queue[:rest]
+	p.mu.linger = linger{sentAt: time.Now(), after: after, open: len(out)}
+	if rest > 0 {
+		p.mu.linger.bytes = worthBytes // what did not fit follows at once
+	}
 	return out
 }
 
@@ -201,13 +209,15 @@ func (p *pipe[Q, A]) receiver(s *stream[Q, A]) {
 		}
 		for _, a := range answers {
 			p.mu.Lock()
-			x := p.mu.pending[p.tag(a)]
-			delete(p.mu.pending, p.tag(a))
+			x := p.settleLocked(p.tag(a))
 			p.mu.Unlock()
 			if x != nil { // a second answer to one tag has no one to go to
 				x.done(a, nil, true)
 			}
 		}
+		p.mu.Lock()
+		p.wakeLocked()
+		p.mu.Unlock()
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/keelstate/keelstate/api/keelstatepb"
 	"github.com/keelstate/keelstate/internal/base"
@@ -143,12 +144,15 @@ func (c *Client) queryOnce(ctx context.Context, groups keygroup.Range, queries [
 	if err := pipe.enqueue(x); err != nil {
 		return nil, r, fromNode(r.address, err)
 	}
-	attempt, cancel := context.WithTimeout(ctx, c.opts.attemptTimeout)
-	defer cancel()
+	attempt := time.NewTimer(c.opts.attemptTimeout) // cheaper than a context
+	defer attempt.Stop()
 	select {
-	case <-attempt.Done():
+	case <-attempt.C:
 		pipe.drop(x)
-		return nil, r, deadlineError(attempt.Err(), OutcomeNotApplied).at(r.address)
+		return nil, r, deadlineError(context.DeadlineExceeded, OutcomeNotApplied).at(r.address)
+	case <-ctx.Done():
+		pipe.drop(x)
+		return nil, r, deadlineError(ctx.Err(), OutcomeNotApplied).at(r.address)
 	case o := <-answer:
 		switch {
 		case o.err != nil:

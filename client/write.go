@@ -36,10 +36,19 @@ type part struct {
 	content *keelstatepb.WriteRequest
 	source  []Mutation // the batch's, by ordinal
 	bytes   int
+	encoded int // see size
 	era     *era
 	write   *write
 	lane    *lane
 	sending context.Context // bounds the attempts of a write without a session
+}
+
+// size is that of the encoded content, which must be complete.
+func (p *part) size() int {
+	if p.encoded == 0 {
+		p.encoded = proto.Size(p.content)
+	}
+	return p.encoded
 }
 
 // begin routes a batch, numbers its parts and sends them; it waits only for
@@ -111,7 +120,7 @@ func (c *Client) finish(w *write, e *Error) {
 
 // reserve waits until there is room for the bytes of a write.
 func (c *Client) reserve(ctx context.Context, p *part) *Error {
-	p.write = &write{part: p, content: p.content, size: proto.Size(p.content) + 128, done: make(chan struct{})}
+	p.write = &write{part: p, content: p.content, size: p.size() + 128, done: make(chan struct{})}
 	if err := c.bytes.Acquire(ctx, int64(p.write.size)); err != nil {
 		return deadlineError(err, OutcomeNotApplied)
 	}
@@ -164,7 +173,7 @@ func (c *Client) cut(b *Batch) ([]*part, error) {
 		if p.bytes > maxRequestBytes {
 			return nil, tooLarge("batch", fmt.Sprintf("%d bytes of keys and values for one shard, at most %d", p.bytes, maxRequestBytes))
 		}
-		if size, most := proto.Size(p.content), maxMessageBytes-maxBatchBytes; size > most {
+		if size, most := p.size(), maxMessageBytes-maxBatchBytes; size > most {
 			return nil, tooLarge("batch", fmt.Sprintf("the encoded request for one shard has %d bytes, at most %d; use fewer mutations", size, most))
 		}
 	}
