@@ -105,14 +105,18 @@ build: node keelctl harness flights ## build bin/keelstate-node, keelctl, keelst
 TRIMPATH ?= -trimpath
 CLIENT_CGO ?= 0
 check test test-long demo up: export TRIMPATH :=
+check test test-long demo up: export PGO :=
 check test test-long demo up: export CLIENT_CGO := 1
 test test-long: export ROCKSDB := debian
+
+# Profile-guided optimization compiles every package once more, so only release builds have it.
+PGO ?= $(if $(filter release,$(rocksdb)),-pgo=build/node.pgo)
 
 # Every binary is rebuilt by Go, which knows best what is up to date.
 node: deps
 	@if [ -d cmd/node ]; then \
 	  echo "building bin/keelstate-node (RocksDB: $(rocksdb))"; \
-	  $(rocksdb_env) $(GO) build $(TRIMPATH) -o bin/keelstate-node ./cmd/node; fi
+	  $(rocksdb_env) $(GO) build $(TRIMPATH) $(PGO) -o bin/keelstate-node ./cmd/node; fi
 keelctl: deps
 	@if [ -d cmd/keelctl ]; then \
 	  echo "building bin/keelctl"; CGO_ENABLED=$(CLIENT_CGO) $(GO) build $(TRIMPATH) -o bin/keelctl ./cmd/keelctl; fi

@@ -42,7 +42,7 @@ build_programs() {
     mkdir -p "$work/static" "$tree/bin"
     for lib in snappy lz4 zstd z; do cp "$("${CXX:-g++}" -print-file-name="lib$lib.a")" "$work/static/"; done
     flags="-s -w -X github.com/keelstate/keelstate/internal/buildinfo.release=v$version"
-    "$go" build -trimpath -ldflags "$flags -extldflags '-L$work/static'" -o "$tree/bin/keelstate-node" ./cmd/node
+    "$go" build -trimpath -pgo=build/node.pgo -ldflags "$flags -extldflags '-L$work/static'" -o "$tree/bin/keelstate-node" ./cmd/node
     CGO_ENABLED=0 "$go" build -trimpath -ldflags "$flags" -o "$tree/bin/" ./cmd/keelctl ./cmd/keelstate-jepsen ./examples/flights
 }
 

@@ -31,6 +31,7 @@
 #   ageing   each kind of state after a million changes against after 10,000
 #   size     filling 1 GB, and reading it against a small state
 #   states   writes beside 1,000 idle states against none
+#   pgo      records build/node.pgo, the profile that release builds are optimized with
 #   rescale  splits, merges, moves, a drain and growth under writes
 #
 # Results are printed and kept in .bench/: results.jsonl, engine.txt.
@@ -288,6 +289,22 @@ run_tls() {
     load_ratios tls tls
 }
 
+run_pgo() {
+    local -x KEELSTATE_PPROF=true
+    local i fetches=()
+    cluster_is_up=""
+    fresh
+    part pgo "the CPU profiles of two nodes under writes and reads"
+    for i in 1 2; do
+        go tool pprof -proto -output ".bench/n$i.pprof" "http://127.0.0.1:$((http + i))/debug/pprof/profile?seconds=20" 2>/dev/null &
+        fetches+=($!)
+    done
+    ks load --endpoints "$endpoints" --modes client --works write,batch,read,multiget --clients 64,256 --keys 10000 --time 2s --warmup 300ms
+    for i in "${fetches[@]}"; do wait "$i" || fail "a node gave no profile"; done
+    # Naming the program keeps its absolute path out of the profile.
+    go tool pprof -proto -symbolize=none -output build/node.pgo bin/keelstate-node .bench/n1.pprof .bench/n2.pprof
+}
+
 run_ttl() {
     fresh
     part ttl "three nodes, $shards shards, 64 clients, single writes and batches of 100"
@@ -357,7 +374,7 @@ run_checkpoints() {
 parts=("$@")
 [ "${#parts[@]}" -gt 0 ] || parts=(engine writes reads ttl ttldisk broadcast resume restart checkpoints)
 for p in "${parts[@]}"; do
-    case $p in engine | writes | reads | baseline | flights | shards | memory | tls | import | ttl | ttldisk | broadcast | console | resume | restart | checkpoints | checkpoint | modes | rollback | restore | catchup | rescale | ageing | size | states) ;; *) usage ;; esac
+    case $p in engine | writes | reads | baseline | flights | shards | memory | tls | import | ttl | ttldisk | broadcast | console | resume | restart | checkpoints | checkpoint | modes | rollback | restore | catchup | rescale | ageing | size | states | pgo) ;; *) usage ;; esac
 done
 
 needs_nodes=""

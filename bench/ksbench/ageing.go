@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	keel "github.com/keelstate/keelstate/client"
 )
 
@@ -182,20 +184,28 @@ func age(ctx context.Context, a ageing, changes int64) (err error) {
 // measureAgeing compares, step by step in turn, an old state with a young one.
 func (o *checkpointOptions) measureAgeing(ctx context.Context) error {
 	return o.withCluster(ctx, "4", func(f *fleet, client *keel.Client) error {
+		old := make([]ageing, len(ageingCases))
+		var all errgroup.Group
 		for i, c := range ageingCases {
-			load := loadAverage()
-			old, err := c.open(ctx, client, client.Keyspace(fmt.Sprint("old", i), keel.String.Type()))
-			if err == nil {
-				err = age(ctx, old, int64(o.keys))
-			}
-			for round := 0; round < o.rounds && err == nil; round++ {
-				var young ageing
-				if young, err = c.open(ctx, client, client.Keyspace(fmt.Sprint("young", i, "-", round), keel.String.Type())); err == nil {
-					err = o.compareAges(ctx, c.name, load, young, old, int64(o.keys+round*probeSteps*stepChanges))
+			all.Go(func() (err error) {
+				if old[i], err = c.open(ctx, client, client.Keyspace(fmt.Sprint("old", i), keel.String.Type())); err != nil {
+					return err
 				}
-			}
-			if err != nil {
-				return fmt.Errorf("%s: %w", c.name, err)
+				return age(ctx, old[i], int64(o.keys))
+			})
+		}
+		if err := all.Wait(); err != nil {
+			return err
+		}
+		for i, c := range ageingCases {
+			for round := range o.rounds {
+				young, err := c.open(ctx, client, client.Keyspace(fmt.Sprint("young", i, "-", round), keel.String.Type()))
+				if err == nil {
+					err = o.compareAges(ctx, c.name, loadAverage(), young, old[i], int64(o.keys+round*probeSteps*stepChanges))
+				}
+				if err != nil {
+					return fmt.Errorf("%s: %w", c.name, err)
+				}
 			}
 		}
 		return o.showPeak("ageing", f)

@@ -152,13 +152,30 @@ func (o *checkpointOptions) measureSize(ctx context.Context) error {
 			figure{"first_keys_per_s", first}, figure{"last_three_ratio", fill.rate(large.keys, 7, 10) / first},
 			figure{"first_wait_ms", ms(fill.longest[0])}, figure{"wait_ratio", ms(longest) / ms(fill.longest[0])}))
 		if err == nil {
-			_, err = o.quietTime(ctx)
+			err = o.awaitCompactions(ctx, f)
 		}
 		if err == nil {
 			err = o.compareRates(ctx, "size", "reads against a small state", large.randomRead, small.randomRead)
 		}
 		return errors.Join(err, o.showPeak("size", f))
 	})
+}
+
+// awaitCompactions waits until the nodes together use less than half a core.
+func (o *checkpointOptions) awaitCompactions(ctx context.Context, f *fleet) error {
+	var pids []int
+	for _, n := range f.Nodes {
+		pids = append(pids, n.Cmd.Process.Pid)
+	}
+	load, start := loadAverage(), time.Now()
+	for used := time.Second; used >= time.Second/2 && time.Since(start) < 5*time.Minute; {
+		before := processorTime(pids)
+		if err := wait(ctx, time.Second); err != nil {
+			return err
+		}
+		used = processorTime(pids) - before
+	}
+	return o.show("size", "compactions after the fill", load, figure{"s", time.Since(start).Seconds()})
 }
 
 // compareRates measures two kinds of calls in alternating rounds.
@@ -202,6 +219,9 @@ func (o *checkpointOptions) measureIdleStates(ctx context.Context) error {
 			err := o.withCluster(ctx, o.shards, func(f *fleet, client *keel.Client) error {
 				write, err := writer(client)
 				if err = errors.Join(err, declareIdle(ctx, client, states)); err == nil {
+					_, _, err = checkpoint(ctx, client) // their first flush is not idleness
+				}
+				if err == nil {
 					_, err = rate(ctx, write) // to warm up
 				}
 				if err == nil {

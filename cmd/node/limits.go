@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"github.com/keelstate/keelstate/cmd/node/internal/proclimits"
+	_ "github.com/keelstate/keelstate/cmd/node/internal/timerslack" // for its effect on the process
 	"github.com/keelstate/keelstate/engine/rocks"
 )
 

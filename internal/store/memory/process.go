@@ -7,9 +7,15 @@ import (
 	"runtime/metrics"
 )
 
+// gcPercent lets a small heap grow further between collections. The limit bounds a large one.
+const gcPercent = 300
+
 // GovernProcess applies the budget to the Go runtime, and tracks the heap and the process.
 func (b *Budget) GovernProcess() {
 	debug.SetMemoryLimit(b.Limit(GoHeap))
+	if os.Getenv("GOGC") == "" {
+		debug.SetGCPercent(gcPercent)
+	}
 	b.Track(GoHeap, liveHeap)
 	b.Track(Process, resident)
 }
