@@ -155,10 +155,38 @@ func (o *checkpointOptions) measureSize(ctx context.Context) error {
 			err = o.awaitCompactions(ctx, f)
 		}
 		if err == nil {
-			err = o.compareRates(ctx, "size", "reads against a small state", large.randomRead, small.randomRead)
+			err = o.compareReads(ctx, large, small)
 		}
 		return errors.Join(err, o.showPeak("size", f))
 	})
+}
+
+// compareReads measures with the caches as the fill left them, and again when they are warm.
+func (o *checkpointOptions) compareReads(ctx context.Context, large, small *dataset) error {
+	if err := o.compareRates(ctx, "size", "first reads against a small state", large.randomRead, small.randomRead); err != nil {
+		return err
+	}
+	if err := large.warm(ctx); err != nil {
+		return err
+	}
+	return o.compareRates(ctx, "size", "later reads against a small state", large.randomRead, small.randomRead)
+}
+
+// warm reads a fifth of the keys, which touches nearly every block.
+func (d *dataset) warm(ctx context.Context) error {
+	const stride = 5
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(sizeWriters)
+	for lo := 0; lo < d.keys && ctx.Err() == nil; lo += stride * sizeBatch {
+		g.Go(func() error {
+			b := d.client.ReadBatch()
+			for i := lo; i < min(lo+stride*sizeBatch, d.keys); i += stride {
+				d.state.Queue(b, fillKey(i))
+			}
+			return b.Do(ctx)
+		})
+	}
+	return g.Wait()
 }
 
 // awaitCompactions waits until the nodes together use less than half a core.
