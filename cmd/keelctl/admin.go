@@ -309,6 +309,10 @@ func (a *app) onShards(verb, short string, do func(context.Context, []uint64) er
 					ids = append(ids, s.GetId())
 				}
 			}
+			if !a.given(cmd, "timeout") {
+				ctx, cancel = context.WithTimeout(cmd.Context(), time.Duration(len(ids))*defaultTimeout)
+				defer cancel()
+			}
 			return do(ctx, ids)
 		},
 	}

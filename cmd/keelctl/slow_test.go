@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"github.com/keelstate/keelstate/api/keelstatepb"
 )
 
@@ -58,6 +60,33 @@ func TestOnlyTheTimeoutBoundsWorkOnAShard(t *testing.T) {
 		}
 		if left := <-node.given; left != 0 {
 			t.Errorf("shard %s --timeout 0: the node is given %v", verb, left)
+		}
+	}
+}
+
+type manyShards struct {
+	keelstatepb.UnimplementedClusterServer
+	count int
+}
+
+func (m manyShards) GetTopology(context.Context, *keelstatepb.GetTopologyRequest) (*keelstatepb.Topology, error) {
+	t := &keelstatepb.Topology{}
+	for i := range m.count {
+		t.Shards = append(t.Shards, &keelstatepb.Shard{Id: uint64(i + 1)})
+	}
+	return t, nil
+}
+
+func TestDefaultTimeoutGrowsWithTheShards(t *testing.T) {
+	const shards = 32
+	for _, verb := range []string{"hash", "scrub"} {
+		node := &slowShards{given: make(chan time.Duration, shards)}
+		on := serveAdmin(t, node, func(s *grpc.Server) { keelstatepb.RegisterClusterServer(s, manyShards{count: shards}) })
+		if code, _, stderr := keelctl(on, "shard", verb); code != exitDone {
+			t.Fatalf("shard %s: exit %d, %s", verb, code, stderr)
+		}
+		if left := <-node.given; left < shards/2*defaultTimeout || left > shards*defaultTimeout {
+			t.Errorf("shard %s: %d shards are given %v", verb, shards, left)
 		}
 	}
 }
