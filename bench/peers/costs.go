@@ -75,7 +75,7 @@ func (c *costs) addHeap(ctx context.Context, addr string) error {
 	if err != nil {
 		return err
 	}
-	defer response.Body.Close()
+	defer func() { _ = response.Body.Close() }()
 	text, err := io.ReadAll(response.Body)
 	if err != nil {
 		return err
