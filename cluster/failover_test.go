@@ -2,7 +2,9 @@ package cluster_test
 
 import (
 	"fmt"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/keelstate/keelstate/cluster"
@@ -33,7 +35,11 @@ func TestEndedLeaderIsReplacedWithoutTheElectionTimeout(t *testing.T) {
 				}
 				m.mustWrite(m.put("k", "before"))
 				ended := time.Now()
-				m.Stop(leader)
+				// Its host crashes at once. Closing what is left of the node is not part of the failover.
+				var closing sync.WaitGroup
+				defer closing.Wait()
+				closing.Go(func() { m.Stop(leader) })
+				synctest.Wait()
 				m.Net.HealAll()
 				m.Leader(base.SystemGroup)
 				if got := m.value("k"); got != "before" {
