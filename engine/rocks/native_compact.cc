@@ -8,6 +8,7 @@
 
 #include <algorithm>
 #include <chrono>
+#include <set>
 
 #include "native_internal.h"
 #include "rocksdb/db.h"
@@ -89,9 +90,32 @@ Status CompactLevel(ks_store* s, const Family& f, int from, int to, bool single,
   }
 }
 
+// Waits for the compactions of a family that run now. They have read the expiry horizon
+// already, and their output would pass for files that are new.
+static Status AwaitRunning(ks_store* s, const Family& f) {
+  std::set<uint64_t> inputs;
+  for (int waits = 0; waits <= kBusyTries; waits++) {
+    if (s->interrupted.load()) return Status::ShutdownInProgress("closing the store");
+    if (s->cancelled.load()) return Status::Incomplete("cancelled");
+    rocksdb::ColumnFamilyMetaData meta;
+    f.db->GetColumnFamilyMetaData(f.handle, &meta);
+    std::set<uint64_t> left;
+    for (auto& level : meta.levels) {
+      for (auto& file : level.files) {
+        if (file.being_compacted && (waits == 0 || inputs.count(file.file_number) > 0)) left.insert(file.file_number);
+      }
+    }
+    if (left.empty()) return Status::OK();
+    inputs.swap(left);
+    s->watch->AwaitCompaction(kBusyWait);
+  }
+  return Status::Aborted("another compaction does not end");
+}
+
 // Moves all files of a family that exist now down to the last level that has any,
 // and writes the older ones of that level anew.
 static Status CompactFamily(ks_store* s, const Family& f) {
+  if (Status st = AwaitRunning(s, f); !st.ok()) return st;
   const uint64_t begun = NewestFile(f);
   for (int from = 0; from < f.db->NumberLevels(f.handle); from++) {
     rocksdb::ColumnFamilyMetaData meta;
