@@ -59,10 +59,13 @@ using namespace keelstate;
 
 extern "C" {
 
-int ks_family_take_written(ks_family* f) { return f->written.exchange(false); }
-
 ks_status ks_merge_small_files(ks_store* s, ks_family* f) {
-  return Guarded([&] { return FromRocks(MergeSmallFiles(s, *f)); });
+  return Guarded([&] {
+    if (!f->written.exchange(false)) return OK();
+    const rocksdb::Status st = MergeSmallFiles(s, *f);
+    if (!st.ok()) f->written.store(true);
+    return FromRocks(st);
+  });
 }
 
 uint64_t ks_level0_files(ks_store* s, uint64_t many) {

@@ -82,7 +82,9 @@ func (s *Store) keepUp() {
 		return
 	}
 	if s.upkeep.flush.Load() {
-		_ = s.flush()
+		if s.flush() != nil {
+			return
+		}
 		s.upkeep.flush.Store(false)
 	}
 	if !s.upkeep.rewriting.TryLock() {
@@ -92,9 +94,7 @@ func (s *Store) keepUp() {
 	live, release := s.holdFamilies()
 	defer release()
 	for _, f := range live {
-		if C.ks_family_take_written(f.ref) != 0 {
-			_ = take(C.ks_merge_small_files(s.c, f.ref))
-		}
+		_ = take(C.ks_merge_small_files(s.c, f.ref))
 	}
 }
 
