@@ -163,6 +163,20 @@ func TestAStoreThatRefusesTheLogHoldsUpNothing(t *testing.T) {
 	k.mustBack(number)
 }
 
+func TestTheLogGoesOnIfACheckpointCompletesBeforeAReportIsAnswered(t *testing.T) {
+	t.Parallel()
+	k := newRollingKit(t, testcluster.Options{Engine: "mem", Configure: storingAhead})
+	for _, i := range k.Running() {
+		k.Node(i).MuteUploadReports()
+	}
+	k.more()
+	k.mustLog(0)
+	for range 2 {
+		k.fillAhead()
+		k.mustLog(2)
+	}
+}
+
 // aheadCase is what happens between two checkpoints of mode changelog, while the log is
 // stored; logs says whether the next one goes on with it.
 var aheadCases = []struct {

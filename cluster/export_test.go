@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -15,7 +16,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/keelstate/keelstate/broadcast"
+	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster/internal/replica"
+	"github.com/keelstate/keelstate/cluster/internal/system"
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/raftfsm"
@@ -353,4 +356,22 @@ func (n *Node) MuteGroup(g base.GroupID) {
 func (n *Node) CalledByMember() bool {
 	_, called := n.caller.recent()
 	return called
+}
+
+// MuteUploadReports makes this node record the reports of other nodes' uploads and not answer them.
+func (n *Node) MuteUploadReports() {
+	n.transport.Handle(system.MethodPropose, func(ctx context.Context, _ base.NodeID, req []byte) ([]byte, error) {
+		cmd, err := broadcast.DecodeCommand(req)
+		if err != nil {
+			return nil, err
+		}
+		res, err := n.system.Load().Propose(ctx, broadcast.Txn{Conditions: cmd.Conditions, Then: cmd.Then})
+		if err != nil {
+			return nil, err
+		}
+		if bytes.Contains(req, []byte(`"`+meta.CheckpointShardUploaded+`"`)) {
+			<-ctx.Done()
+		}
+		return json.Marshal(res)
+	})
 }

@@ -85,6 +85,10 @@ func (l *lineage) keys() []string {
 // changelog is what a replica remembers of its lineage; a restart forgets it, and
 // the next checkpoint stores files again.
 type changelog struct {
+	// reporting is held from an upload's report until its lineage is set. The next
+	// checkpoint may be announced in between.
+	reporting sync.Mutex
+
 	mu      sync.Mutex
 	lineage *lineage // nil: the next checkpoint stores files
 	// planned is the attempt that was found to be able to store the log.
@@ -136,7 +140,9 @@ func (r *Shard) planChangelog(cp *meta.Checkpoint, s *meta.CheckpointShard) bool
 	if !cp.Changelog || cp.Savepoint || r.node.opts.Objects == nil {
 		return false
 	}
+	r.changelog.reporting.Lock()
 	l := r.changelog.announced(s.Prior)
+	r.changelog.reporting.Unlock()
 	if l == nil {
 		return false
 	}
@@ -258,6 +264,8 @@ func (r *Shard) uploadChangelog(ctx context.Context, c *cut, v *meta.View, start
 			return err
 		}
 	}
+	r.changelog.reporting.Lock()
+	defer r.changelog.reporting.Unlock()
 	if err := r.report(ctx, c, m, up, time.Since(start)); err != nil {
 		return err
 	}

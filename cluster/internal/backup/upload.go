@@ -251,6 +251,8 @@ func (r *Shard) upload(ctx context.Context, c *cut) error {
 	if err := failpoint.Err("cluster.upload.stored"); err != nil {
 		return err
 	}
+	r.changelog.reporting.Lock()
+	defer r.changelog.reporting.Unlock()
 	if err := r.report(ctx, c, m, up, time.Since(start)); err != nil {
 		return err
 	}
@@ -288,11 +290,22 @@ func (r *Shard) report(ctx context.Context, c *cut, m *snapshot.Manifest, up *sn
 	err := r.node.tellCheckpoint(ctx, b.Number, func(v *meta.View) (broadcast.Txn, error) {
 		return meta.ReportUploadedTxn(v, r.node.host.WallMs(), b.Number, r.ID, b.Attempt, rep, last, up.Reused)
 	})
-	if err != nil {
+	if err != nil && !r.reported(b) {
 		return fmt.Errorf("reporting an upload: %w", err)
 	}
 	r.Logger.Info("uploaded a shard for a checkpoint", "checkpoint", b.Number, "bytes", up.FullBytes, "new", up.NewBytes, "took", took)
 	return nil
+}
+
+// reported looks in the metadata for the report of an attempt. It may complete the
+// checkpoint, which cancels the upload, before its own answer is back.
+func (r *Shard) reported(b raftfsm.Barrier) bool {
+	v, err := r.node.metaView()
+	if err != nil {
+		return false
+	}
+	s := v.CheckpointShard(b.Number, r.ID)
+	return s != nil && s.Attempt == b.Attempt && s.State == meta.CheckpointShardUploaded
 }
 
 // registered converts what an upload stored for the registry.
