@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -121,5 +122,24 @@ func TestEndpointForms(t *testing.T) {
 	WithDialer(nil)(&o)
 	if err := o.checkEndpoint("endpoint", "in-memory"); err != nil {
 		t.Errorf("with a custom dialer: %v", err)
+	}
+}
+
+func TestRefusedCallEndsTheSameWhereverItsDeadlineFalls(t *testing.T) {
+	for limit := time.Second; limit < 2*time.Second; limit += 37 * time.Millisecond {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), limit)
+			defer cancel()
+			err := newFake(t, 1).client().Call(ctx, func(ctx context.Context, _ grpc.ClientConnInterface) error {
+				if !pause(ctx, 150*time.Millisecond) {
+					return ctx.Err()
+				}
+				return apierr.ToStatus(&base.Error{Cause: base.ErrNotReady, Ordinal: -1, Hint: "start node n9"}).Err()
+			})
+			var e *Error
+			if !errors.As(err, &e) || e.Code != codeNotReady || e.Hint != "start node n9" {
+				t.Errorf("after %v: %v", limit, err)
+			}
+		})
 	}
 }
