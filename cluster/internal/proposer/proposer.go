@@ -62,6 +62,7 @@ type Proposer struct {
 	// shut down.
 	await   func(raft.Future) error
 	metrics *metrics.Group
+	waves   *Waves
 
 	inFlight chan proposed // capacity maxEntriesInFlight; closed by the batcher
 
@@ -84,12 +85,13 @@ type proposed struct {
 	future raft.ApplyFuture
 	writes []Write
 	at     time.Time
+	wave   *wave
 }
 
 // New starts a proposer; the functions are described at its fields.
 func New(propose func([]byte, time.Duration) raft.ApplyFuture,
-	stamp func() (uint64, error), await func(raft.Future) error, m *metrics.Group) *Proposer {
-	p := &Proposer{propose: propose, stamp: stamp, await: await, metrics: m,
+	stamp func() (uint64, error), await func(raft.Future) error, m *metrics.Group, waves *Waves) *Proposer {
+	p := &Proposer{propose: propose, stamp: stamp, await: await, metrics: m, waves: waves,
 		inFlight: make(chan proposed, maxEntriesInFlight)}
 	p.mu.wake = sync.NewCond(&p.mu)
 	p.wg.Add(2)
@@ -127,6 +129,11 @@ func (p *Proposer) take() []Write {
 	for !p.mu.closed && !p.mu.pace.ready(len(p.mu.queue), p.mu.bytes) {
 		p.mu.wakeAt = p.mu.pace.enough()
 		p.mu.wake.Wait()
+	}
+	if w := p.waves.ahead(); w != nil && !p.mu.closed && p.mu.bytes < worthwhileBytes {
+		p.mu.Unlock()
+		w.wait()
+		p.mu.Lock()
 	}
 	p.lingerLocked()
 	for p.mu.pace.full() {
@@ -209,7 +216,7 @@ func (p *Proposer) batch() {
 		}
 		entry := raftfsm.AppendWrite(make([]byte, 0, size), stamp, revision, requests...)
 		p.metrics.Entry(len(writes), len(entry))
-		p.inFlight <- proposed{future: p.propose(entry, raftgroup.EnqueueTimeout), writes: writes, at: time.Now()}
+		p.inFlight <- proposed{wave: p.waves.join(), future: p.propose(entry, raftgroup.EnqueueTimeout), writes: writes, at: time.Now()}
 	}
 }
 
@@ -217,6 +224,7 @@ func (p *Proposer) complete() {
 	defer p.wg.Done()
 	for e := range p.inFlight {
 		err := p.await(e.future)
+		p.waves.land(e.wave)
 		p.landed(len(e.writes), time.Since(e.at))
 		if err != nil {
 			answerAll(e.writes, raftgroup.Classify(err))

@@ -14,6 +14,7 @@ import (
 	"github.com/keelstate/keelstate/cluster/internal/backup"
 	"github.com/keelstate/keelstate/cluster/internal/disk"
 	"github.com/keelstate/keelstate/cluster/internal/metrics"
+	"github.com/keelstate/keelstate/cluster/internal/proposer"
 	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
 	"github.com/keelstate/keelstate/cluster/raftlog"
 	"github.com/keelstate/keelstate/cluster/transport"
@@ -57,6 +58,7 @@ type Manager struct {
 	splitOff sync.Map
 	// snapshots counts those that are being taken for the size of a log.
 	snapshots atomic.Int32
+	waves     proposer.Waves
 }
 
 // NewManager returns a manager whose replicas end with ctx.
