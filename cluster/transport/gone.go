@@ -2,7 +2,6 @@ package transport
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 
@@ -43,15 +42,5 @@ func (g *Group) ForgetLeader(ctx context.Context, term uint64) error {
 	if g.quiet() {
 		return g.silenced()
 	}
-	got := make(chan error, 1)
-	g.enqueue(inbound{
-		cmd:     &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: term},
-		respond: func(_ any, err error) { got <- err },
-	}, false)
-	select {
-	case err := <-got:
-		return err
-	case <-ctx.Done():
-		return fmt.Errorf("waiting for raft of group %s: %w: %w", g.id, base.ErrUnavailable, ctx.Err())
-	}
+	return g.tellRaft(ctx, &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: term}, false)
 }
