@@ -23,7 +23,6 @@ const (
 	sizeBatch      = 100
 	rateClients    = 64
 	rateTime       = 3 * time.Second
-	idleStates     = 1000
 )
 
 // withCluster gives a function three new nodes and a client of them.
@@ -219,73 +218,6 @@ func (o *checkpointOptions) compareRates(ctx context.Context, part, of string, c
 			return err
 		}
 		if err := o.show(part, of, load, figure{"calls_per_s", got}, figure{"ratio", got / base}); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// measureIdleStates compares writes to two clusters, one of which has many other states
-// with a few keys each.
-func (o *checkpointOptions) measureIdleStates(ctx context.Context) error {
-	writer := func(client *keel.Client) (func(context.Context) error, error) {
-		state, err := values(ctx, client)
-		value := make([]byte, sizeValueBytes)
-		return func(ctx context.Context) error {
-			b := client.Batch()
-			for range sizeBatch {
-				b.Add(state.SetOp(fillKey(rand.IntN(1_000_000)), value))
-			}
-			_, err := b.Commit(ctx)
-			return err
-		}, err
-	}
-	var rates [2]float64
-	for range o.rounds {
-		load := loadAverage()
-		for i, states := range []int{0, idleStates} {
-			err := o.withCluster(ctx, o.shards, func(f *fleet, client *keel.Client) error {
-				write, err := writer(client)
-				if err = errors.Join(err, declareIdle(ctx, client, states)); err == nil {
-					_, _, err = checkpoint(ctx, client) // their first flush is not idleness
-				}
-				if err == nil {
-					_, err = rate(ctx, write) // to warm up
-				}
-				if err == nil {
-					rates[i], err = rate(ctx, write)
-				}
-				if err == nil && states > 0 {
-					err = o.showPeak("states", f)
-				}
-				return err
-			})
-			if err != nil {
-				return err
-			}
-		}
-		of := fmt.Sprintf("batches beside %d states, %s shards", idleStates, o.shards)
-		if err := o.show("states", of, load, figure{"calls_per_s", rates[1]}, figure{"ratio", rates[1] / rates[0]}); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func declareIdle(ctx context.Context, client *keel.Client, count int) error {
-	const keysEach = 16
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
-	defer cancel()
-	for i := range count {
-		state, err := keel.DeclareValue(ctx, client.Keyspace("idle", keel.String.Type()), fmt.Sprint("s", i), keel.Int64)
-		if err != nil {
-			return err
-		}
-		b := client.Batch()
-		for key := range keysEach {
-			b.Add(state.SetOp(fillKey(key), 1))
-		}
-		if _, err := b.Commit(ctx); err != nil {
 			return err
 		}
 	}
