@@ -121,6 +121,9 @@ func (d *Driver) familyOptions(use engine.Use, bufferBytes uint64) *grocksdb.Opt
 	o.SetMaxBytesForLevelMultiplier(5) // 10 saves a tenth of the space, and rewrites about twice as much
 	o.SetLevelCompactionDynamicLevelBytes(true)
 	o.SetCompressionPerLevel(compression(o.GetNumLevels()))
+	effort := grocksdb.NewDefaultCompressionOptions()
+	effort.Level = 1 // on blocks of 4 KiB, zstd's default takes half as long again and saves nothing more
+	o.SetCompressionOptions(effort)
 
 	table.SetPinTopLevelIndexAndFilter(true)
 	table.SetIndexType(grocksdb.KTwoLevelIndexSearchIndexType)
