@@ -256,7 +256,7 @@ func (d *Driver) Verify(dir string) (err error) {
 	}
 	s, err := d.openFamilies(dir, "", names, true)
 	if err != nil {
-		return err
+		return nameDamagedTable(dir, err)
 	}
 	return errors.Join(take(C.ks_verify(s.c)), s.Close())
 }

@@ -182,6 +182,8 @@ ks_status ks_import_run(ks_import* m, const char* name, void** handle);
 void ks_import_free(ks_import* m);
 
 ks_status ks_verify(ks_store* s);
+// Reads the footer and the properties of one table file.
+ks_status ks_open_table(const char* path);
 // The files that the database needs at this moment, each ended by a zero byte,
 // to be freed by free(), and how much of the newest MANIFEST is valid.
 ks_status ks_live_files(ks_store* s, char** names, size_t* len, uint64_t* manifest_size);

@@ -12,6 +12,7 @@
 #include "native_internal.h"
 #include "rocksdb/convenience.h"
 #include "rocksdb/file_checksum.h"
+#include "rocksdb/sst_file_reader.h"
 #include "rocksdb/utilities/table_properties_collectors.h"
 #include "rocksdb/write_batch.h"
 #if ROCKSDB_MAJOR >= 9
@@ -325,6 +326,10 @@ ks_status ks_verify(ks_store* s) {
     Status st = s->db->VerifyFileChecksums(ro);
     return FromRocks(st.ok() ? s->db->VerifyChecksum(ro) : st);
   });
+}
+
+ks_status ks_open_table(const char* path) {
+  return Guarded([&] { return FromRocks(rocksdb::SstFileReader(rocksdb::Options()).Open(path)); });
 }
 
 ks_status ks_live_files(ks_store* s, char** names, size_t* len, uint64_t* manifest_size) {
