@@ -53,6 +53,25 @@ func (k *rollingKit) ahead(segments int) {
 	})
 }
 
+// unstored is the part of a shard's log that its uploader has not stored. It fails while
+// a replica is behind: a write is acknowledged by a majority, and the uploader may be the
+// replica that has not heard of it.
+func (k *rollingKit) unstored(g base.GroupID) (bytes int64, err error) {
+	want, err := k.Node(k.Leader(g)).AppliedCommand(g)
+	if err != nil {
+		return 0, err
+	}
+	for _, i := range k.Running() {
+		if got, err := k.Node(i).AppliedCommand(g); err != nil || got < want {
+			return 0, errors.Join(fmt.Errorf("node %d has applied %d of %d in shard %s", i, got, want, g), err)
+		}
+		if _, lag, ok := k.Node(i).ChangelogAhead(g); ok {
+			bytes = max(bytes, lag)
+		}
+	}
+	return bytes, nil
+}
+
 // fillAhead writes, and waits until the most of it is stored.
 func (k *rollingKit) fillAhead() {
 	k.t.Helper()
@@ -86,10 +105,10 @@ func TestTheLogIsStoredBetweenCheckpoints(t *testing.T) {
 		k.ahead(3)
 		k.Eventually("a small rest is left", func() error {
 			for _, s := range k.top.Shards {
-				for _, i := range k.Running() {
-					if _, lag, ok := k.Node(i).ChangelogAhead(s.ID); ok && lag > 400 {
-						return fmt.Errorf("%d bytes of shard %s", lag, s.ID)
-					}
+				if lag, err := k.unstored(s.ID); err != nil {
+					return err
+				} else if lag > 400 {
+					return fmt.Errorf("%d bytes of shard %s", lag, s.ID)
 				}
 			}
 			return nil
@@ -232,18 +251,19 @@ var aheadCases = []struct {
 	}, false},
 	{"the log is cut behind what is stored", func(k *rollingKit) {
 		for _, s := range k.top.Shards {
+			written := time.Time{}
+			k.Eventually("all is stored", func() error {
+				lag, err := k.unstored(s.ID)
+				if err != nil || lag == 0 {
+					return err
+				}
+				if time.Since(written) > time.Second { // a small rest is left for the barrier
+					k.update(k.put(k.keyOf(s.ID), strings.Repeat("y", 1<<10)))
+					written = time.Now()
+				}
+				return fmt.Errorf("%d bytes are left", lag)
+			})
 			for _, i := range k.Running() {
-				written := time.Time{}
-				k.Eventually("all is stored", func() error {
-					if n, lag, ok := k.Node(i).ChangelogAhead(s.ID); ok && lag > 0 {
-						if time.Since(written) > time.Second { // a small rest is left for the barrier
-							k.update(k.put(k.keyOf(s.ID), strings.Repeat("y", 1<<10)))
-							written = time.Now()
-						}
-						return fmt.Errorf("%d segments, %d bytes are left", n, lag)
-					}
-					return nil
-				})
 				if err := k.Node(i).CutShardLog(k.ctx(), s.ID); err != nil {
 					k.t.Fatal(err)
 				}
