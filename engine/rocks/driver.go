@@ -135,7 +135,13 @@ func NewDriver(o Options) (*Driver, error) {
 		return nil, fmt.Errorf("making rocks driver: %w", err)
 	}
 	buffers := C.size_t(float64(o.MemoryBytes) * o.WriteBufferShare)
-	d := &Driver{options: o, c: C.ks_driver_new(C.size_t(o.MemoryBytes), buffers)}
+	shardBits := C.int(-1)
+	if o.FlinkDefaults {
+		// Its index blocks are not partitioned. Two of them overfill a shard of a benchmark's small
+		// cache, and chance decides whether they meet there and evict each other at every read.
+		shardBits = 0
+	}
+	d := &Driver{options: o, c: C.ks_driver_new(C.size_t(o.MemoryBytes), buffers, shardBits)}
 	d.mu.inUse = make(map[string]bool)
 	return d, nil
 }

@@ -58,7 +58,8 @@ int ks_supports_compression(int type);
 void ks_limit_table_files(size_t limit);
 
 // The block cache and the write buffer manager that all stores share.
-ks_driver* ks_driver_new(size_t cache_bytes, size_t write_buffer_bytes);
+// With shard_bits -1, RocksDB chooses the number of the cache's shards.
+ks_driver* ks_driver_new(size_t cache_bytes, size_t write_buffer_bytes, int shard_bits);
 void ks_driver_free(ks_driver* d);
 uint64_t ks_driver_cache_usage(ks_driver* d);
 uint64_t ks_driver_memtable_usage(ks_driver* d);

@@ -209,10 +209,11 @@ int ks_supports_compression(int type) {
   return std::find(all.begin(), all.end(), type) != all.end();
 }
 
-ks_driver* ks_driver_new(size_t cache_bytes, size_t write_buffer_bytes) {
+ks_driver* ks_driver_new(size_t cache_bytes, size_t write_buffer_bytes, int shard_bits) {
   auto d = std::make_unique<ks_driver>();
   rocksdb::LRUCacheOptions c;
   c.capacity = cache_bytes;
+  c.num_shard_bits = shard_bits;
   c.high_pri_pool_ratio = 0.3;
   d->cache = rocksdb::NewLRUCache(c);
   // Memtables are charged to the cache, so that both share one budget.
