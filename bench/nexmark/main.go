@@ -19,16 +19,17 @@ type options struct {
 	events, rounds          int
 	seed                    uint64
 	pace                    pace
-	large, small            int64
+	large, small, accounts  int64
 	tables, queries, setups string
 	dir                     string
 }
 
-// table is an amount of memory with the queries that it runs by default.
+// table is an amount of memory with its setups and the queries that it runs by default.
 type table struct {
 	name      string
 	memoryMiB int64
 	queries   string
+	setups    []setup
 }
 
 func main() {
@@ -39,9 +40,10 @@ func main() {
 	flag.IntVar(&o.pace.adapt, "adapt", eventsPerSecond, "events between two steps of the adaptive policies")
 	flag.IntVar(&o.pace.checkpoint, "checkpoint", 5*eventsPerSecond, "events between two flushes of the store")
 	flag.Int64Var(&o.large, "large", 512, "MiB of memory in the table large")
-	flag.Int64Var(&o.small, "small", 8, "MiB of memory in the table small")
-	flag.StringVar(&o.tables, "tables", "large,small", "the tables to run")
-	flag.StringVar(&o.queries, "queries", "", "such as Q4,Q9, for each table; default "+hotQueries+" in large and "+growingQueries+" in small")
+	flag.Int64Var(&o.small, "small", 8, "MiB of memory in the other tables")
+	flag.Int64Var(&o.accounts, "accounts", 4_000_000, "number of keys in the query "+balancesQuery)
+	flag.StringVar(&o.tables, "tables", "large,small,policies,codecs", "the tables to run")
+	flag.StringVar(&o.queries, "queries", "", "such as Q4,Q9, for each table; default "+hotQueries+" in large, "+balancesQuery+" in policies, and else "+growingQueries)
 	flag.StringVar(&o.setups, "setups", "", "columns beside the baseline, such as control,cache,all-cache,all; all-X is all without X, and by default only all-join of those runs")
 	flag.StringVar(&o.dir, "dir", "", "where the stores go; default the temporary directory")
 	flag.Parse()
@@ -55,26 +57,33 @@ func main() {
 const (
 	hotQueries     = "Q5,Q11,Q15"
 	growingQueries = "Q9,Q20"
+	balancesQuery  = "balances"
 )
 
 func (o options) run(out io.Writer, progress *log.Logger) error {
-	if min(o.events, o.rounds, o.pace.adapt, o.pace.checkpoint) < 1 {
-		return errors.New("-events, -rounds, -adapt and -checkpoint must be positive")
+	if min(o.events, o.rounds, o.pace.adapt, o.pace.checkpoint, int(o.accounts)) < 1 {
+		return errors.New("-events, -rounds, -adapt, -checkpoint and -accounts must be positive")
 	}
-	tables, err := pick("-tables", o.tables, []table{{"large", o.large, hotQueries}, {"small", o.small, growingQueries}}, func(t table) string { return t.name })
-	if err != nil {
-		return err
-	}
-	columns, err := o.columns()
+	tables, err := pick("-tables", o.tables, []table{
+		{"large", o.large, hotQueries, setups()},
+		{"small", o.small, growingQueries, setups()},
+		{"policies", o.small, balancesQuery, policySetups()},
+		{"codecs", o.small, growingQueries, codecSetups()},
+	}, func(t table) string { return t.name })
 	if err != nil {
 		return err
 	}
 	events := generate(o.events, o.seed)
 	for _, t := range tables {
-		chosen, err := pick("-queries", cmp.Or(o.queries, t.queries), queries, func(q query) string { return q.name })
+		columns, err := o.columns(t.setups)
+		if err != nil {
+			return fmt.Errorf("table %s: %w; -tables leaves tables out", t.name, err)
+		}
+		chosen, err := pick("-queries", cmp.Or(o.queries, t.queries), append(slices.Clone(queries), balances(o.accounts)), func(q query) string { return q.name })
 		if err != nil {
 			return err
 		}
+		fmt.Fprintf(out, "\n## %s\n", t.name)
 		r := report{memoryMiB: t.memoryMiB, events: o.events, setups: columns}
 		for _, q := range chosen {
 			measured, err := trial{q, events, o.pace, t.memoryMiB << 20, o.dir}.compare(columns, o.rounds, progress)
@@ -88,11 +97,11 @@ func (o options) run(out io.Writer, progress *log.Logger) error {
 	return nil
 }
 
-func (o options) columns() ([]setup, error) {
+func (o options) columns(of []setup) ([]setup, error) {
 	if o.setups == "" {
-		return slices.DeleteFunc(setups(), func(s setup) bool { return s.optional }), nil
+		return slices.DeleteFunc(of, func(s setup) bool { return s.optional }), nil
 	}
-	return pick("-setups", baseline+","+o.setups, setups(), func(s setup) string { return s.name })
+	return pick("-setups", baseline+","+o.setups, of, func(s setup) string { return s.name })
 }
 
 // pick returns the items that a flag's list names, in their own order.

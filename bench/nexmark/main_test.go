@@ -50,6 +50,18 @@ func TestTheFilterPolicyActsHoweverFastTheRunIs(t *testing.T) {
 	}
 }
 
+func TestBalancesLetTheFilterPolicyShrinkTheFiles(t *testing.T) {
+	run := trial{balances(20_001), generate(2000, 1), pace{adapt: 1000, checkpoint: 1000}, 8 << 20, t.TempDir()}
+	measured, err := run.compare(policySetups(), 1, quiet)
+	if err != nil {
+		t.Fatal(err)
+	}
+	fixed, chosen := measured[baseline][0], measured["filter"][0]
+	if fixed.filterChanges != 0 || chosen.filterChanges != 1 || chosen.diskBytes >= fixed.diskBytes {
+		t.Errorf("with a fixed filter %+v, with the policy %+v", fixed, chosen)
+	}
+}
+
 func TestOnlyAGainBeyondTheControlIsMarked(t *testing.T) {
 	took := func(a, b, c float64) []outcome { return []outcome{{seconds: a}, {seconds: b}, {seconds: c}} }
 	var out strings.Builder
@@ -69,7 +81,7 @@ func TestOnlyAGainBeyondTheControlIsMarked(t *testing.T) {
 }
 
 func TestFlagsChooseTheCells(t *testing.T) {
-	o := options{events: 500, rounds: 1, pace: pace{100, 1000}, large: 512, small: 8, tables: "small", queries: "Q5", setups: "join,cache", dir: t.TempDir()}
+	o := options{events: 500, rounds: 1, pace: pace{100, 1000}, large: 512, small: 8, accounts: 1, tables: "small", queries: "Q5", setups: "join,cache", dir: t.TempDir()}
 	var out strings.Builder
 	if err := o.run(&out, quiet); err != nil {
 		t.Fatal(err)

@@ -56,3 +56,31 @@ func setups() []setup {
 	}
 	return append(list, all)
 }
+
+// nodeWith is a node's defaults with some switches fixed.
+func nodeWith(name string, fixed tuning.Switches) setup {
+	return setup{name: name, batchJoins: true, ownOptions: true, switches: fixed}
+}
+
+// policySetups measure the adaptive policies alone. Their baseline keeps the memtable and the
+// filter that every state starts with.
+func policySetups() []setup {
+	start := tuning.Switches{Memtable: tuning.SkipList, Filter: tuning.Key}
+	return []setup{
+		nodeWith(baseline, start),
+		nodeWith(control, start),
+		nodeWith("filter", tuning.Switches{Memtable: start.Memtable}),
+		nodeWith("all", tuning.Switches{}),
+	}
+}
+
+// codecSetups compare the default compression with a node's other choices.
+func codecSetups() []setup {
+	zstd := tuning.Switches{Compression: tuning.Zstd}
+	return []setup{
+		nodeWith(baseline, zstd),
+		nodeWith(control, zstd),
+		nodeWith("uncompressed", tuning.Switches{Compression: tuning.Off}),
+		nodeWith("all", tuning.Switches{}),
+	}
+}
