@@ -309,6 +309,9 @@ func (a *app) onShards(verb, short string, do func(context.Context, []uint64) er
 					ids = append(ids, s.GetId())
 				}
 			}
+			if len(ids) == 0 {
+				return keel.NewError(keel.ErrNotReady, keel.OutcomeNotApplied, "", "the cluster has no shards yet: wait until `keelctl cluster init` has ended, or repeat it")
+			}
 			if !a.given(cmd, "timeout") {
 				ctx, cancel = context.WithTimeout(cmd.Context(), time.Duration(len(ids))*defaultTimeout)
 				defer cancel()
