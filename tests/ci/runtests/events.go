@@ -94,6 +94,7 @@ type testState struct {
 	hasChild bool
 	failed   bool // itself or a subtest
 	subFails bool // a subtest failed
+	started  bool // false for what only precedes a slash in a subtest's name
 }
 
 func (s *testState) write(text string) {
@@ -170,7 +171,7 @@ func (c *collector) handle(e event) {
 		}
 		b.WriteString(e.Output)
 	case "run":
-		c.state(e.Package, e.Test)
+		c.state(e.Package, e.Test).started = true
 		for p := parent(e.Test); p != ""; p = parent(p) {
 			c.state(e.Package, p).hasChild = true
 		}
@@ -208,7 +209,7 @@ func (c *collector) finishPackage(e event) {
 			continue
 		}
 		names = append(names, name)
-		if s.result == "" && e.Action == "fail" {
+		if s.result == "" && s.started && e.Action == "fail" {
 			s.result = "fail"
 			s.write("(was still running when its package ended)\n")
 		}

@@ -329,6 +329,20 @@ func TestKilledGoTestLeavesNoPackageUncounted(t *testing.T) {
 	}
 }
 
+func TestASlashInANameMakesNoTest(t *testing.T) {
+	c := newCollector("unit")
+	for _, e := range []event{
+		{Action: "run", Test: "TestA"}, {Action: "run", Test: "TestA/dir/file"}, {Action: "pass", Test: "TestA/dir/file"}, {Action: "pass", Test: "TestA"},
+		{Action: "run", Test: "TestB"}, {Action: "fail", Test: "TestB"}, {Action: "fail"},
+	} {
+		e.Package = "p"
+		c.handle(e)
+	}
+	if c.total.Passed != 1 || names(c.total.Failed) != "p.TestB" {
+		t.Errorf("%d passed, failed: %s", c.total.Passed, names(c.total.Failed))
+	}
+}
+
 func TestShortListSaysWhatFailedLast(t *testing.T) {
 	for _, tc := range []struct{ detail, want string }{
 		{"", ""},
