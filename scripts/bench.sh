@@ -62,6 +62,7 @@ deadline=$(($(date +%s) + limit))
 
 usage() {
     sed -n '2,/^set/p' "$0" | sed '$d; s/^# \{0,1\}//' >&2
+    printf 'bench: %q is not one of the parts above\n' "$1" >&2
     exit 2
 }
 
@@ -374,7 +375,7 @@ run_checkpoints() {
 parts=("$@")
 [ "${#parts[@]}" -gt 0 ] || parts=(engine writes reads ttl ttldisk broadcast resume restart checkpoints)
 for p in "${parts[@]}"; do
-    case $p in engine | writes | reads | baseline | flights | shards | memory | tls | import | ttl | ttldisk | broadcast | console | resume | restart | checkpoints | checkpoint | modes | rollback | restore | catchup | rescale | ageing | size | states | pgo) ;; *) usage ;; esac
+    case $p in engine | writes | reads | baseline | flights | shards | memory | tls | import | ttl | ttldisk | broadcast | console | resume | restart | checkpoints | checkpoint | modes | rollback | restore | catchup | rescale | ageing | size | states | pgo) ;; *) usage "$p" ;; esac
 done
 
 needs_nodes=""
