@@ -12,6 +12,7 @@ func TestDropExpiredOutlastsACompactionThatStartedEarlier(t *testing.T) {
 	s := openTest(t, newTestDriver(t, Options{}), t.TempDir())
 	must(t, s.EnsureFamily(1, collected))
 	release := holdCompactions()
+	defer release()
 	for range 4 { // the files on level 0 that start a compaction
 		var b engine.Batch
 		for i := range uint64(20_000) {
