@@ -44,9 +44,30 @@ func TestTheFilterPolicyActsHoweverFastTheRunIs(t *testing.T) {
 			}
 		},
 	}
-	o, err := trial{rereading, make([]event, 12_000), pace{adapt: 1000, checkpoint: 12_000}, 8 << 20, t.TempDir()}.run(setup{switches: tuning.Switches{Cache: tuning.Off}}, result{})
-	if err != nil || o.filterChanges != 1 {
-		t.Errorf("%d changes of the filter, want 1; error %v", o.filterChanges, err)
+	o, err := trial{rereading, make([]event, 12_000), pace{adapt: 1000, checkpoint: 12_000}, 8 << 20, t.TempDir()}.round([]setup{{name: "uncached", switches: tuning.Switches{Cache: tuning.Off}}}, result{})
+	if err != nil || o[0].filterChanges != 1 {
+		t.Errorf("%+v, want one change of the filter; error %v", o, err)
+	}
+}
+
+func TestSetupsTakeTurnsAndAWrongResultIsNamed(t *testing.T) {
+	var order []string
+	noting := query{name: "noting", prepare: func(b *backend, out *result) job {
+		return func(events iter.Seq[*event]) {
+			for range events {
+				order = append(order, b.setup.name)
+			}
+			if b.setup.name == "b" {
+				out.add(1, 2, 3)
+			}
+		}
+	}}
+	_, err := trial{noting, make([]event, turnEvents+1), pace{10_000, 10_000}, 8 << 20, t.TempDir()}.round([]setup{{name: "a"}, {name: "b"}}, result{})
+	if got := strings.Join(slices.Compact(order), ""); got != "abab" {
+		t.Errorf("the turns were %s", got)
+	}
+	if err == nil || !strings.HasPrefix(err.Error(), "noting with b: the result is") {
+		t.Errorf("got %v", err)
 	}
 }
 
