@@ -207,7 +207,7 @@ mutants: deps ## plant bugs and see who finds them: ARGS= (jepsen/mutants/RESULT
 bench: deps ## run the benchmarks of docs/benchmarks.md
 	@$(rocksdb_env) ROCKSDB_BUILD=$(rocksdb) scripts/bench.sh $(ARGS)
 
-bench-engine: deps ## Nexmark queries on one store, against Flink's default RocksDB options (about 18 minutes)
+bench-engine: deps ## Nexmark queries on one store, against Flink's default RocksDB options (about 17 minutes)
 	@$(rocksdb_env) $(GO) run ./bench/nexmark $(ARGS)
 
 bench-peers: node keelctl ## compare with etcd, NATS and Valkey on three nodes each
