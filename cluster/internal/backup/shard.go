@@ -77,6 +77,8 @@ type Shard struct {
 	snaps   Snapshots
 	hashes  *snapshot.HashCache
 	metrics Metrics
+	// replayed is the end of the log that an earlier process left.
+	replayed uint64
 
 	// passing holds one token for who proposes a barrier.
 	passing chan struct{}
@@ -107,6 +109,7 @@ func (n *Manager) NewShard(host Replica, o ShardOptions) *Shard {
 // Attach is called once the store is open, before Seed and before Raft starts.
 func (r *Shard) Attach(machine *raftfsm.Machine, snaps Snapshots, hashes *snapshot.HashCache, metrics Metrics) {
 	r.machine, r.snaps, r.hashes, r.metrics = machine, snaps, hashes, metrics
+	r.replayed, _ = r.Log.LastIndex() // a log that cannot be read fails the start
 	r.StoreInstalled()
 }
 
