@@ -140,6 +140,9 @@ func (c *Client) queryOnce(ctx context.Context, groups keygroup.Range, queries [
 		size: size,
 		done: func(res *keelstatepb.ReadResult, err error, _ bool) { answer <- outcome{res, err} },
 	}
+	if err := ctx.Err(); err != nil {
+		return nil, r, deadlineError(err, OutcomeNotApplied).at(r.address)
+	}
 	pipe := to.reads()
 	if err := pipe.enqueue(x); err != nil {
 		return nil, r, fromNode(r.address, err)
