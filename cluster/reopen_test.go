@@ -210,8 +210,8 @@ func TestStoreIsNotBuiltOfADamagedSnapshot(t *testing.T) {
 		fill(k, 300)
 		f := k.follower()
 		k.Eventually("the follower has a snapshot", func() error {
-			if path, _ := largest(t, k.Dir(f), "groups/1/1/snapshots/*/files/*"); path == "" {
-				return errors.New("not yet")
+			if files, err := filepath.Glob(filepath.Join(k.Dir(f), "groups/1/1/snapshots/*/files/*")); len(files) == 0 {
+				return errors.Join(errors.New("not yet"), err)
 			}
 			return k.level(f)
 		})

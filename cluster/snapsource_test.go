@@ -160,6 +160,7 @@ func TestLeaderWhoseSnapshotIsDamagedHoldsNoRebuildUp(t *testing.T) {
 				t.Fatal(err)
 			}
 			victim := (leader + 1) % 3
+			k.Eventually("the replica that stays whole has everything", func() error { return k.level((leader + 2) % 3) })
 			k.Stop(victim)
 			remove(t, filepath.Join(k.Dir(victim), "groups"))
 			path, _ := largest(t, k.Dir(leader), "groups/1/*/snapshots/*/files/*.sst")
