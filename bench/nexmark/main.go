@@ -42,11 +42,14 @@ func main() {
 	flag.Int64Var(&o.large, "large", 512, "MiB of memory in the table large")
 	flag.Int64Var(&o.small, "small", 8, "MiB of memory in the other tables")
 	flag.Int64Var(&o.accounts, "accounts", 4_000_000, "number of keys in the query "+balancesQuery)
-	flag.StringVar(&o.tables, "tables", "large,small,policies,codecs", "the tables to run")
+	flag.StringVar(&o.tables, "tables", "large,small,codecs,policies", "the tables to run")
 	flag.StringVar(&o.queries, "queries", "", "such as Q4,Q9, for each table; default "+hotQueries+" in large, "+balancesQuery+" in policies, and else "+growingQueries)
-	flag.StringVar(&o.setups, "setups", "", "columns beside the baseline, such as control,cache,all-cache,all; all-X is all without X, and by default only all-join of those runs")
+	flag.StringVar(&o.setups, "setups", "", "columns beside the baseline, such as control,cache,all-cache,all with -tables large; all-X is all without X; a setup that cannot affect a query is left out")
 	flag.StringVar(&o.dir, "dir", "", "where the stores go; default the temporary directory")
 	flag.Parse()
+	if flag.NArg() > 0 {
+		log.Fatalf("unexpected argument %q; choose tables with -tables, and see -h", flag.Arg(0))
+	}
 	if err := o.run(os.Stdout, log.Default()); err != nil {
 		log.Fatal(err)
 	}
@@ -61,40 +64,62 @@ const (
 )
 
 func (o options) run(out io.Writer, progress *log.Logger) error {
-	if min(o.events, o.rounds, o.pace.adapt, o.pace.checkpoint, int(o.accounts)) < 1 {
-		return errors.New("-events, -rounds, -adapt, -checkpoint and -accounts must be positive")
-	}
-	tables, err := pick("-tables", o.tables, []table{
-		{"large", o.large, hotQueries, setups()},
-		{"small", o.small, growingQueries, setups()},
-		{"policies", o.small, balancesQuery, policySetups()},
-		{"codecs", o.small, growingQueries, codecSetups()},
-	}, func(t table) string { return t.name })
+	plans, err := o.plan()
 	if err != nil {
 		return err
 	}
 	events := generate(o.events, o.seed)
-	for _, t := range tables {
-		columns, err := o.columns(t.setups)
-		if err != nil {
-			return fmt.Errorf("table %s: %w; -tables leaves tables out", t.name, err)
-		}
-		chosen, err := pick("-queries", cmp.Or(o.queries, t.queries), append(slices.Clone(queries), balances(o.accounts)), func(q query) string { return q.name })
-		if err != nil {
-			return err
-		}
-		fmt.Fprintf(out, "\n## %s\n", t.name)
-		r := report{memoryMiB: t.memoryMiB, events: o.events, setups: columns}
-		for _, q := range chosen {
-			measured, err := trial{q, events, o.pace, t.memoryMiB << 20, o.dir}.compare(columns, o.rounds, progress)
+	for _, p := range plans {
+		r := report{memoryMiB: p.memoryMiB, events: o.events, setups: p.columns}
+		for _, q := range p.rows {
+			measured, err := trial{q, events, o.pace, p.memoryMiB << 20, o.dir}.compare(p.columns, o.rounds, progress)
 			if err != nil {
 				return err
 			}
 			r.rows = append(r.rows, row{q.name, measured})
 		}
+		fmt.Fprintf(out, "\n## %s\n", p.name)
 		r.write(out)
 	}
 	return nil
+}
+
+// plan is a table with the cells that the flags choose.
+type plan struct {
+	table
+	rows    []query
+	columns []setup
+}
+
+// plan checks all flags, so that no mistake shows only after minutes.
+func (o options) plan() ([]plan, error) {
+	if min(o.events, o.rounds, o.pace.adapt, o.pace.checkpoint) < 1 || min(o.accounts, o.large, o.small) < 1 {
+		return nil, errors.New("-events, -rounds, -adapt, -checkpoint, -accounts, -large and -small must be positive")
+	}
+	if _, err := os.Stat(cmp.Or(o.dir, os.TempDir())); err != nil {
+		return nil, fmt.Errorf("-dir must be a directory that exists: %w", err)
+	}
+	tables, err := pick("-tables", o.tables, []table{
+		{"large", o.large, hotQueries, setups()},
+		{"small", o.small, growingQueries, setups()},
+		{"codecs", o.small, growingQueries, codecSetups()},
+		{"policies", o.small, balancesQuery, policySetups()},
+	}, func(t table) string { return t.name })
+	if err != nil {
+		return nil, err
+	}
+	plans := make([]plan, len(tables))
+	for i, t := range tables {
+		plans[i].table = t
+		if plans[i].columns, err = o.columns(t.setups); err != nil {
+			return nil, fmt.Errorf("table %s: %w, or choose other tables with -tables", t.name, err)
+		}
+		plans[i].rows, err = pick("-queries", cmp.Or(o.queries, t.queries), append(slices.Clone(queries), balances(o.accounts)), func(q query) string { return q.name })
+		if err != nil {
+			return nil, err
+		}
+	}
+	return plans, nil
 }
 
 func (o options) columns(of []setup) ([]setup, error) {

@@ -115,3 +115,18 @@ func TestFlagsChooseTheCells(t *testing.T) {
 		t.Errorf("an unknown query gave %v", err)
 	}
 }
+
+func TestMistakesAreRefusedBeforeAnythingRuns(t *testing.T) {
+	for want, mistake := range map[string]func(*options){
+		"table codecs": func(o *options) { o.setups = "cache" },
+		"-small":       func(o *options) { o.small = 0 },
+		"-dir":         func(o *options) { o.dir += "/missing" },
+	} {
+		o := options{events: 500, rounds: 1, pace: pace{100, 1000}, large: 512, small: 8, accounts: 1, tables: "large,codecs", dir: t.TempDir()}
+		mistake(&o)
+		var out strings.Builder
+		if err := o.run(&out, log.New(&out, "", 0)); err == nil || !strings.Contains(err.Error(), want) || out.Len() > 0 {
+			t.Errorf("%s: %v after %q", want, err, &out)
+		}
+	}
+}
