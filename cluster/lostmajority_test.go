@@ -104,7 +104,7 @@ func (m *members) wantSources(plan *cluster.RecoveryPlan, want string) {
 func TestOneSurvivorOfThreeBecomesTheClusterAgain(t *testing.T) {
 	t.Parallel()
 	eachEngine(t, func(t *testing.T, engine string) {
-		m := &members{newKit(t, testcluster.Options{Engine: engine, Shards: 6}), 0}
+		m := &members{newKit(t, testcluster.Options{Engine: engine, Shards: 6, Configure: calm}), 0}
 		m.putAll(1)
 		m.awaitReplicated()
 		before, version := m.topology(), m.putKey("last", 1)

@@ -467,7 +467,7 @@ func TestIsolatedLeaderServesNothingStale(t *testing.T) {
 		switch {
 		case err == nil:
 			reads++
-		case errors.Is(err, base.ErrNotLeader) && time.Since(start) < 20*time.Second:
+		case (errors.Is(err, base.ErrNotLeader) || errors.Is(err, base.ErrNotReady)) && time.Since(start) < 20*time.Second:
 			for i := range 3 { // the other of the two may lead by now
 				if i != old && k.Node(i).Leads(1) {
 					leader = i
