@@ -18,7 +18,6 @@ import org.apache.flink.api.common.state.MapStateDescriptor;
 import org.apache.flink.api.common.state.ValueStateDescriptor;
 import org.apache.flink.api.common.typeinfo.Types;
 import org.apache.flink.api.common.typeutils.base.StringSerializer;
-import org.apache.flink.configuration.CheckpointingOptions;
 import org.apache.flink.configuration.StateChangelogOptions;
 import org.apache.flink.runtime.state.IncrementalRemoteKeyedStateHandle;
 import org.apache.flink.runtime.state.KeyedStateHandle;
@@ -105,15 +104,6 @@ class BadInputTest {
         String application = rig.config.get(KeelstateOptions.APPLICATION);
         rig.config.set(KeelstateOptions.APPLICATION, "other");
         assertRefused(handle, "flink/" + application, "flink/other", KeelstateOptions.APPLICATION.key());
-    }
-
-    @ParameterizedTest
-    @CsvSource({"hashmap,false", "rocksdb,false", "rocksdb,true"})
-    void anotherBackendsCheckpointDoesNotRestore(String type, boolean incremental) throws Exception {
-        rig.using(type).config.set(CheckpointingOptions.INCREMENTAL_CHECKPOINTS, incremental);
-        KeyedStateHandle handle = written();
-        rig.using("keelstate");
-        assertRefused(handle, "another state backend", "state.backend.type", "canonical savepoint");
     }
 
     @ParameterizedTest

@@ -117,9 +117,10 @@ class JobRecoveryTest {
         for (Leg leg : List.of(new Leg("rocksdb", Counting.PIPELINE, SavepointFormatType.CANONICAL),
                 new Leg("keelstate", AsyncCounting.PIPELINE, SavepointFormatType.NATIVE),
                 new Leg("rocksdb", AsyncCounting.PIPELINE, SavepointFormatType.NATIVE),
-                new Leg("rocksdb", Counting.PIPELINE, SavepointFormatType.CANONICAL),
                 new Leg("keelstate", Counting.PIPELINE, SavepointFormatType.CANONICAL),
                 new Leg("hashmap", Counting.PIPELINE, SavepointFormatType.CANONICAL),
+                new Leg("keelstate", AsyncCounting.PIPELINE, SavepointFormatType.NATIVE),
+                new Leg("hashmap", AsyncCounting.PIPELINE, SavepointFormatType.NATIVE),
                 new Leg("keelstate", AsyncCounting.PIPELINE, SavepointFormatType.NATIVE))) {
             try (Job job = new Job(config.set(StateBackendOptions.STATE_BACKEND, leg.backend), 1 + (int) limit / 30 % 3, leg.pipeline)) {
                 limit += 30;

@@ -99,7 +99,7 @@ public final class KeyedStore<K> implements AutoCloseable {
     private void open() throws IOException, StateMigrationException {
         requireFileSystem();
         MemoryPool pool = SlotMemory.poolOf(task.getEnv(), task.getManagedMemoryFraction(), settings);
-        Restore<K> restore = new Restore<>(task.getStateHandles(), task.getKeyGroupRange(), task.getKeySerializer(), classLoader);
+        Restore<K> restore = new Restore<>(task, classLoader);
         connect(restore.place(new Placement(settings.keyspace(), settings.application(), task.getKeyGroupRange(),
                 new Placement.Lineage(subtask.lineage(), task.getNumberOfKeyGroups()))));
         restore.open(branches);
@@ -108,7 +108,7 @@ public final class KeyedStore<K> implements AutoCloseable {
                 restore.sequence(), pool, settings.writeBufferBytes(), upkeep);
         upkeep.scheduleWithFixedDelay(cache::rebalance, REBALANCE_MS, REBALANCE_MS, TimeUnit.MILLISECONDS);
         tables = new Tables(cache, task.getKeyGroupRange(), classLoader, task.getTtlTimeProvider());
-        restore.load(tables, cache, task.getNumberOfKeyGroups());
+        restore.load(tables, cache);
         keys = restore.keys();
         for (Manifest manifest : restore.manifests()) {
             publish(restore.checkpointId(), manifest.marked().mark().placement().range(), manifest.encode());

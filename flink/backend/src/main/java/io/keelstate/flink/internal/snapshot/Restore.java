@@ -2,36 +2,29 @@ package io.keelstate.flink.internal.snapshot;
 
 import io.keelstate.flink.KeelstateOptions;
 import io.keelstate.flink.internal.cache.Cache;
-import io.keelstate.flink.internal.cache.Op;
 import io.keelstate.flink.internal.cache.StoreException;
 import io.keelstate.flink.internal.cluster.Branches;
 import io.keelstate.flink.internal.cluster.MarkFileSystem;
 import io.keelstate.flink.internal.cluster.Placement;
 import io.keelstate.flink.internal.state.Cells;
-import io.keelstate.flink.internal.state.Kind;
 import io.keelstate.flink.internal.state.Schema;
-import io.keelstate.flink.internal.state.Table;
 import io.keelstate.flink.internal.state.Tables;
 import java.io.IOException;
 import java.io.InputStream;
-import java.io.InterruptedIOException;
 import java.util.ArrayList;
-import java.util.BitSet;
-import java.util.Collection;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import org.apache.flink.api.common.typeutils.TypeSerializer;
 import org.apache.flink.api.common.typeutils.TypeSerializerSchemaCompatibility;
+import org.apache.flink.runtime.state.FullSnapshotResources;
 import org.apache.flink.runtime.state.IncrementalKeyedStateHandle;
 import org.apache.flink.runtime.state.IncrementalRemoteKeyedStateHandle;
-import org.apache.flink.runtime.state.KeyGroupRange;
 import org.apache.flink.runtime.state.KeyGroupsSavepointStateHandle;
-import org.apache.flink.runtime.state.KeyGroupsStateHandle;
+import org.apache.flink.runtime.state.KeyValueStateIterator;
 import org.apache.flink.runtime.state.KeyedStateHandle;
-import org.apache.flink.runtime.state.RegisteredKeyValueStateBackendMetaInfo;
+import org.apache.flink.runtime.state.StateBackend.KeyedStateBackendParameters;
 import org.apache.flink.runtime.state.StateSerializerProvider;
 import org.apache.flink.runtime.state.filesystem.FileStateHandle;
-import org.apache.flink.runtime.state.metainfo.StateMetaInfoSnapshot;
 import org.apache.flink.runtime.state.restore.FullSnapshotRestoreOperation;
 import org.apache.flink.runtime.state.restore.KeyGroup;
 import org.apache.flink.runtime.state.restore.KeyGroupEntry;
@@ -39,54 +32,50 @@ import org.apache.flink.runtime.state.restore.SavepointRestoreResult;
 import org.apache.flink.runtime.state.restore.ThrowingIterator;
 import org.apache.flink.util.StateMigrationException;
 
-/** What a subtask starts from: the marks of checkpoints, which are opened, and savepoints, which are loaded. */
+/** What a subtask starts from: the marks of checkpoints, which are opened, and savepoints and other backends' snapshots, which are loaded. */
 public final class Restore<K> {
     private final List<Manifest> manifests = new ArrayList<>();
     private long checkpointId;
     private final List<KeyedStateHandle> savepoints = new ArrayList<>();
-    private final KeyGroupRange range;
+    private final List<NativeSnapshot> foreign = new ArrayList<>();
+    private final KeyedStateBackendParameters<K> task;
     private final ClassLoader classLoader;
     private TypeSerializer<K> keys;
 
-    public Restore(Collection<KeyedStateHandle> handles, KeyGroupRange range, TypeSerializer<K> keys, ClassLoader classLoader)
-            throws IOException, StateMigrationException {
-        this.range = range;
-        this.keys = keys;
+    public Restore(KeyedStateBackendParameters<K> task, ClassLoader classLoader) throws IOException, StateMigrationException {
+        this.task = task;
         this.classLoader = classLoader;
-        for (KeyedStateHandle whole : handles) {
-            KeyedStateHandle handle = whole == null ? null : whole.getIntersection(range);
-            if (handle instanceof KeyGroupsStateHandle) {
+        keys = task.getKeySerializer();
+        for (KeyedStateHandle whole : task.getStateHandles()) {
+            KeyedStateHandle handle = whole == null ? null : whole.getIntersection(task.getKeyGroupRange());
+            if (handle instanceof KeyGroupsSavepointStateHandle) {
                 savepoints.add(handle);
             } else if (handle != null) {
-                manifests.add(manifestOf(handle));
-                checkKeys(manifests.get(manifests.size() - 1));
-                checkpointId = ((IncrementalKeyedStateHandle) handle).getCheckpointId();
+                addCheckpoint(handle);
             }
         }
     }
 
-    private static Manifest manifestOf(KeyedStateHandle handle) throws IOException {
+    private void addCheckpoint(KeyedStateHandle handle) throws IOException, StateMigrationException {
         if (handle instanceof IncrementalKeyedStateHandle incremental) {
+            byte[] bytes;
             try (InputStream in = incremental.getMetaDataStateHandle().openInputStream()) {
-                byte[] bytes = in.readAllBytes();
-                if (Manifest.isOne(bytes) || namesMark(handle)) {
-                    return Manifest.decode(bytes);
-                }
+                bytes = in.readAllBytes();
+            }
+            if (Manifest.isOne(bytes) || namesMark(handle)) {
+                manifests.add(Manifest.decode(bytes));
+                checkKeys(manifests.get(manifests.size() - 1));
+                checkpointId = incremental.getCheckpointId();
+                return;
             }
         }
-        throw foreign(handle);
+        foreign.add(NativeSnapshot.of(handle, classLoader));
     }
 
     /** It tells a manifest whose first bytes are damaged from the metadata of another backend. */
     private static boolean namesMark(KeyedStateHandle handle) {
         return handle instanceof IncrementalRemoteKeyedStateHandle remote && remote.getPrivateState().stream().anyMatch(
                 file -> file.getHandle() instanceof FileStateHandle named && MarkFileSystem.SCHEME.equals(named.getFilePath().toUri().getScheme()));
-    }
-
-    private static IOException foreign(KeyedStateHandle handle) {
-        return new IOException("This is a checkpoint or native savepoint of another state backend (" + handle.getClass().getSimpleName()
-                + "), which state.backend.type: keelstate cannot read. Take a canonical savepoint with that backend, and restore it. "
-                + "Flink takes none of State V2 operators, so run those with the synchronous API first.");
     }
 
     private void checkKeys(Manifest manifest) throws IOException, StateMigrationException {
@@ -137,63 +126,55 @@ public final class Restore<K> {
                 manifests.stream().map(manifest -> branches.continueFrom(manifest.marked())).toArray(CompletableFuture<?>[]::new)));
     }
 
-    public void load(Tables tables, Cache cache, int maxParallelism) throws IOException, StateMigrationException {
+    public void load(Tables tables, Cache cache) throws IOException, StateMigrationException {
         for (Manifest manifest : manifests) {
             for (Schema schema : manifest.schemas()) {
                 tables.restore(schema);
             }
         }
+        loadSavepoints(tables, cache);
+        for (NativeSnapshot snapshot : foreign) {
+            snapshot.read(task, keys, rows -> copy(rows, tables, cache));
+        }
+    }
+
+    private void loadSavepoints(Tables tables, Cache cache) throws IOException, StateMigrationException {
         StateSerializerProvider<K> provider = StateSerializerProvider.fromNewRegisteredSerializer(keys);
         try (ThrowingIterator<SavepointRestoreResult> parts =
-                new FullSnapshotRestoreOperation<>(range, classLoader, savepoints, provider).restore()) {
+                new FullSnapshotRestoreOperation<>(task.getKeyGroupRange(), classLoader, savepoints, provider).restore()) {
             for (KeyedStateHandle handle : savepoints) {
-                if (!(handle instanceof KeyGroupsSavepointStateHandle)) {
-                    throw foreign(handle);
-                }
                 SavepointRestoreResult part = parts.next();
                 keys = provider.currentSchemaSerializer();
                 try (ThrowingIterator<KeyGroup> groups = part.getRestoredKeyGroups()) {
-                    load(groups, targetsOf(part, tables, Tables.groupsOf(handle.getKeyGroupRange())), cache, new Cells<>(keys, maxParallelism));
+                    copy(groups, new RowLoader(part.getStateMetaInfoSnapshots(), handle.getKeyGroupRange(), tables, cache, cells()));
                 }
             }
         }
     }
 
-    /** A state of a savepoint. Only maps need their namespace serializer, to tell the cell from the user key. */
-    private record Target(Table table, TypeSerializer<?> namespaces) {}
-
-    private static List<Target> targetsOf(SavepointRestoreResult part, Tables tables, BitSet groups) throws IOException, StateMigrationException {
-        List<Target> targets = new ArrayList<>();
-        for (StateMetaInfoSnapshot meta : part.getStateMetaInfoSnapshots()) {
-            Schema schema = Schema.of(meta, groups);
-            tables.restore(schema);
-            targets.add(new Target(tables.find(meta.getName()),
-                    schema.kind() == Kind.MAP ? new RegisteredKeyValueStateBackendMetaInfo<>(meta).getNamespaceSerializer() : null));
-        }
-        return targets;
+    private Cells<K> cells() {
+        return new Cells<>(keys, task.getNumberOfKeyGroups());
     }
 
-    private void load(ThrowingIterator<KeyGroup> groups, List<Target> targets, Cache cache, Cells<K> cells)
-            throws IOException, StateMigrationException {
+    private static void copy(ThrowingIterator<KeyGroup> groups, RowLoader loader) throws IOException, StateMigrationException {
         while (groups.hasNext()) {
             KeyGroup group = groups.next();
             try (ThrowingIterator<KeyGroupEntry> entries = group.getKeyGroupEntries()) {
                 while (entries.hasNext()) {
-                    if (Thread.currentThread().isInterrupted()) {
-                        throw new InterruptedIOException("The restore was cancelled.");
-                    }
                     KeyGroupEntry entry = entries.next();
-                    cache.run(write(group.getKeyGroupId(), targets.get(entry.getKvStateId()), entry, cells));
+                    loader.write(group.getKeyGroupId(), entry.getKvStateId(), entry.getKey(), entry.getValue());
                 }
             }
         }
     }
 
-    private Op<Void> write(int group, Target target, KeyGroupEntry entry, Cells<K> cells) {
-        byte[] composite = entry.getKey();
-        Kind kind = target.table.kind();
-        int cellEnd = kind == Kind.TIMERS ? cells.groupBytes() : kind == Kind.MAP ? cells.cellEnd(composite, target.namespaces) : composite.length;
-        byte[] key = target.table.key(composite, cells.groupBytes(), cellEnd);
-        return kind == Kind.LIST ? Op.append(group, key, entry.getValue()) : Op.put(group, key, entry.getValue());
+    private void copy(FullSnapshotResources<K> source, Tables tables, Cache cache) throws IOException, StateMigrationException {
+        keys = source.getKeySerializer();
+        RowLoader loader = new RowLoader(source.getMetaInfoSnapshots(), source.getKeyGroupRange(), tables, cache, cells());
+        try (KeyValueStateIterator rows = source.createKVStateIterator()) {
+            for (; rows.isValid(); rows.next()) {
+                loader.write(rows.keyGroup(), rows.kvStateId(), rows.key(), rows.value());
+            }
+        }
     }
 }
