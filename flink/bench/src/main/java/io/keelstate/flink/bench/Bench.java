@@ -81,10 +81,11 @@ public final class Bench {
     private void large() throws IOException, InterruptedException {
         List<String> trials = List.of("large keelstate v2", "large forst v2", "large rocksdb v1", "large keelstate v1");
         run(trials);
-        heading("640 MiB of state with 64 MiB of managed memory", "backend and API", "records/s", "against the first", "cache, MiB", "heap, MiB");
+        heading("640 MiB of state with 64 MiB of managed memory", "backend and API", "records/s", "against the first",
+                "Flink's CPU per record, microseconds", "cache, MiB", "heap, MiB");
         for (String trial : trials) {
             row(trial.substring("large ".length()), median(trial + " rate"), median(trial + " rate") / median(trials.get(0) + " rate"),
-                    median(trial + " cache"), median(trial + " heap"));
+                    median(trial + " cpu"), median(trial + " cache"), median(trial + " heap"));
         }
     }
 

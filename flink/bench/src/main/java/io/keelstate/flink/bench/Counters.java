@@ -1,11 +1,15 @@
 package io.keelstate.flink.bench;
 
+import com.sun.management.OperatingSystemMXBean;
+import java.lang.management.ManagementFactory;
 import java.nio.ByteBuffer;
 import java.util.Map;
+import java.util.Objects;
 import java.util.SplittableRandom;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.atomic.LongAdder;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.BooleanSupplier;
@@ -33,12 +37,13 @@ final class Counters {
     /** When each subtask processed its first record. */
     static final Map<Integer, Long> FIRST_RECORD = new ConcurrentHashMap<>();
     static final AtomicBoolean FAIL = new AtomicBoolean();
-    /** The source then gives at most 1,000 records a second. */
-    static volatile boolean slow;
+    /** How many more records the source may give. */
+    static final AtomicLong ALLOWED = new AtomicLong(Long.MAX_VALUE);
     static volatile long failedNanos;
 
-    private static volatile long emitted;
-    private static volatile long seen;
+    /** What the source gives instead of a record. If it blocked, it would hold up checkpoints. */
+    private static final long NOTHING = -1;
+    private static final LongAdder EMITTED = new LongAdder();
 
     private final Rig rig;
     private final long keys;
@@ -57,7 +62,7 @@ final class Counters {
         StreamExecutionEnvironment env = rig.environment(extra);
         long count = keys;
         KeyedStream<Long, Long> keyed = env.fromSource(new DataGeneratorSource<>(Counters::emit, Long.MAX_VALUE, Types.LONG),
-                WatermarkStrategy.noWatermarks(), "numbers").uid("numbers")
+                WatermarkStrategy.noWatermarks(), "numbers").uid("numbers").filter(n -> n != NOTHING)
                 .keyBy(n -> n < count ? n : new SplittableRandom(n).nextLong(count), Types.LONG);
         (async ? keyed.enableAsyncState() : keyed).process(new Rewrite(keys, valueBytes, async)).uid("counters").setParallelism(parallelism)
                 .sinkTo(new DiscardingSink<>()).setParallelism(parallelism);
@@ -66,10 +71,11 @@ final class Counters {
     }
 
     private static Long emit(Long n) {
-        if (slow) {
-            LockSupport.parkNanos(TimeUnit.MILLISECONDS.toNanos(1));
+        if (ALLOWED.getAndUpdate(left -> Math.max(0, left - 1)) == 0) {
+            LockSupport.parkNanos(TimeUnit.MILLISECONDS.toNanos(2));
+            return NOTHING;
         }
-        emitted = n;
+        EMITTED.increment();
         return n;
     }
 
@@ -82,14 +88,29 @@ final class Counters {
         }
     }
 
-    void awaitFilled() throws Exception {
-        await(() -> PROCESSED.sum() >= keys);
+    /** Starts the job, and pauses it after the first write of every key until the compactions that those cause are over. */
+    void fill(int parallelism, Configuration extra) throws Exception {
+        ALLOWED.set(keys);
+        start(parallelism, extra);
+        awaitProcessed();
+        awaitIdleMachine();
+        ALLOWED.set(Long.MAX_VALUE);
     }
 
-    /** Slows the source, and waits until the records in Flink's buffers are done. */
-    void calmDown() throws Exception {
-        slow = true;
-        await(() -> emitted - seen < 500 && perSecond(500) < 1200);
+    /** Waits until the source has given all that it may, and the records in Flink's buffers are done. */
+    void awaitProcessed() throws Exception {
+        await(() -> ALLOWED.get() == 0 && PROCESSED.sum() == EMITTED.sum());
+    }
+
+    static void awaitIdleMachine() throws InterruptedException {
+        OperatingSystemMXBean machine = ManagementFactory.getPlatformMXBean(OperatingSystemMXBean.class);
+        machine.getCpuLoad(); // each call gives the load since the last
+        for (int seconds = 0; seconds < 120; seconds += 2) {
+            Thread.sleep(2000);
+            if (machine.getCpuLoad() < 0.3) {
+                return;
+            }
+        }
     }
 
     static double perSecond(long millis) {
@@ -135,30 +156,29 @@ final class Counters {
                 throw new IllegalStateException("The trial fails this task.");
             }
             if (async) {
-                asyncState.asyncValue().thenCompose(old -> asyncState.asyncUpdate(next(n, old))).thenAccept(nothing -> done(n));
+                (n < keys ? asyncState.asyncUpdate(first(n)) : asyncState.asyncValue().thenCompose(old -> asyncState.asyncUpdate(next(n, old))))
+                        .thenAccept(nothing -> done());
             } else {
-                state.update(next(n, state.value()));
-                done(n);
+                state.update(n < keys ? first(n) : next(n, state.value()));
+                done();
             }
         }
 
-        private byte[] next(long n, byte[] old) {
-            if ((old == null) != (n < keys)) {
-                throw new IllegalStateException("Record " + n + " found " + (old == null ? "no" : "a") + " value.");
-            }
-            byte[] value = old != null ? old : new byte[valueBytes];
-            if (old == null) {
-                new SplittableRandom(n).nextBytes(value);
-            }
-            return ByteBuffer.wrap(value).putLong(n).array();
+        private byte[] first(long n) {
+            byte[] value = new byte[valueBytes];
+            new SplittableRandom(n).nextBytes(value);
+            return value;
         }
 
-        private void done(long n) {
+        private static byte[] next(long n, byte[] old) {
+            return ByteBuffer.wrap(Objects.requireNonNull(old, "A key has lost its value.")).putLong(n).array();
+        }
+
+        private void done() {
             if (!begun) {
                 begun = true;
                 FIRST_RECORD.put(getRuntimeContext().getTaskInfo().getIndexOfThisSubtask(), System.nanoTime());
             }
-            seen = n;
             PROCESSED.increment();
         }
     }

@@ -4,8 +4,10 @@ import java.time.Duration;
 import java.util.Map;
 import java.util.SplittableRandom;
 import java.util.concurrent.ConcurrentHashMap;
+import org.apache.flink.api.common.JobID;
 import org.apache.flink.api.common.eventtime.WatermarkStrategy;
 import org.apache.flink.api.common.typeinfo.Types;
+import org.apache.flink.api.connector.source.util.ratelimit.RateLimiterStrategy;
 import org.apache.flink.configuration.CheckpointingOptions;
 import org.apache.flink.configuration.Configuration;
 import org.apache.flink.connector.datagen.source.DataGeneratorSource;
@@ -65,8 +67,8 @@ final class Nexmark {
     private Nexmark() {}
 
     /** Half of the bids go to a hot auction and three quarters come from a hot bidder, as in Nexmark. */
-    private static RowData event(long serial) {
-        if (serial == 0) {
+    private static RowData event(long serial, long timedFrom) {
+        if (serial == timedFrom) {
             startNanos = System.nanoTime();
         }
         SplittableRandom random = new SplittableRandom(serial);
@@ -105,14 +107,32 @@ final class Nexmark {
         return sign;
     }
 
-    /** The time runs from the first event until the job has ended, after its last checkpoint. */
+    /** The first half of the events warms the JVM. The time runs from there until the job has ended, after its last checkpoint. */
     static Result run(Rig rig, String query, long events, boolean async) throws Exception {
+        reset();
         Configuration extra = new Configuration().set(CheckpointingOptions.CHECKPOINTING_INTERVAL, Duration.ofSeconds(10));
+        rig.awaitEnd(submit(rig, query, events, async, extra, RateLimiterStrategy.noOp()));
+        return new Result((events - events / 2) * 1e9 / (System.nanoTime() - startNanos), rows, digest);
+    }
+
+    static void reset() {
+        digest = 0;
+        rows = 0;
+        LATEST.clear();
+    }
+
+    /** What the jobs since the last reset have given. */
+    static Result soFar() {
+        return new Result(0, rows, digest);
+    }
+
+    static JobID submit(Rig rig, String query, long events, boolean async, Configuration extra, RateLimiterStrategy<?> pace) throws Exception {
         extra.setString("table.exec.async-state.enabled", String.valueOf(async));
         extra.setString("restart-strategy.type", "none");
         StreamExecutionEnvironment env = rig.environment(extra);
         StreamTableEnvironment sql = StreamTableEnvironment.create(env, EnvironmentSettings.newInstance().withConfiguration(extra).build());
-        DataGeneratorSource<RowData> source = new DataGeneratorSource<>(Nexmark::event, events, InternalTypeInfo.of(EVENT.getLogicalType()));
+        DataGeneratorSource<RowData> source = new DataGeneratorSource<>(serial -> event(serial, events / 2), events, pace,
+                InternalTypeInfo.of(EVENT.getLogicalType()));
         sql.createTemporaryView("events", env.fromSource(source, WatermarkStrategy.noWatermarks(), "events"),
                 Schema.newBuilder().watermark("ts", "ts - INTERVAL '4' SECOND").build());
         sql.executeSql("CREATE TEMPORARY VIEW timed_bid AS SELECT auction, person AS bidder, ts FROM events WHERE is_bid");
@@ -121,10 +141,6 @@ final class Nexmark {
         sql.executeSql("CREATE TEMPORARY VIEW auction AS SELECT auction AS id, person AS seller, amount AS category, note AS about, expires,"
                 + " CAST(ts AS TIMESTAMP(3)) AS ts FROM events WHERE NOT is_bid");
         sql.toChangelogStream(sql.sqlQuery(QUERIES.get(query))).map(Nexmark::digest, Types.INT).sinkTo(new DiscardingSink<>());
-        digest = 0;
-        rows = 0;
-        LATEST.clear();
-        rig.awaitEnd(rig.submit(env));
-        return new Result(events * 1e9 / (System.nanoTime() - startNanos), rows, digest);
+        return rig.submit(env);
     }
 }

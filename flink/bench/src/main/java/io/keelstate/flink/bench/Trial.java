@@ -16,8 +16,8 @@ import org.apache.flink.configuration.StateRecoveryOptions;
 public final class Trial {
     private static final long MIB = 1 << 20;
     private static final int SHARDS = 4;
-    private static final long NEXMARK_EVENTS = Long.getLong("events", 3_000_000);
-    private static final int SECONDS = Integer.getInteger("seconds", 20);
+    private static final long NEXMARK_EVENTS = Long.getLong("events", 2_000_000);
+    private static final int SECONDS = Integer.getInteger("seconds", 30);
 
     private final Path dir = Path.of(System.getProperty("java.io.tmpdir"));
     private final String backend;
@@ -56,26 +56,34 @@ public final class Trial {
         return (endNanos - startNanos) / 1e6;
     }
 
+    /** That of Flink's process, without the nodes. */
+    private static Duration cpu() {
+        return ProcessHandle.current().info().totalCpuDuration().orElseThrow();
+    }
+
     private static Configuration checkpointsEvery(int seconds) {
         return new Configuration().set(CheckpointingOptions.CHECKPOINTING_INTERVAL, Duration.ofSeconds(seconds));
     }
 
-    /** A checkpoint of one second's changes, a recovery, and a rescale from two subtasks to three. */
+    /** A checkpoint of 1,000 changes, a recovery, and a rescale from two subtasks to three. */
     private void scale(long stateBytes) throws Exception {
+        System.setProperty("flink.taskmanager.memory.segment-size", "4kb"); // a slow job would take minutes to empty larger buffers
         Rig rig = new Rig(backend, endpoints, 3, 256, dir);
         Configuration config = checkpointsEvery(3600).set(CheckpointingOptions.MIN_PAUSE_BETWEEN_CHECKPOINTS, Duration.ofHours(1))
                 .set(CheckpointingOptions.EXTERNALIZED_CHECKPOINT_RETENTION, ExternalizedCheckpointRetention.RETAIN_ON_CANCELLATION);
         Counters counters = new Counters(rig, stateBytes, 1024, false);
-        counters.start(2, config);
-        counters.awaitFilled();
+        counters.fill(2, config);
         Counters.perSecond(5000);
         double before = Counters.perSecond(5000);
         report("rate", before);
-        counters.calmDown();
+        Counters.ALLOWED.set(0);
+        counters.awaitProcessed();
         double[] checkpoints = new double[7];
         String last = rig.flink.triggerCheckpoint(counters.job).get();
+        Counters.awaitIdleMachine();
         for (int i = 0; i < checkpoints.length; i++) {
-            Thread.sleep(1000);
+            Counters.ALLOWED.set(1000);
+            counters.awaitProcessed();
             long start = System.nanoTime();
             last = rig.flink.triggerCheckpoint(counters.job).get();
             checkpoints[i] = millisSince(start, System.nanoTime());
@@ -84,12 +92,12 @@ public final class Trial {
         report("checkpoint", checkpoints[checkpoints.length / 2]);
 
         Counters.FAIL.set(true);
+        Counters.ALLOWED.set(Long.MAX_VALUE);
         counters.await(() -> Counters.failedNanos != 0 && Counters.FIRST_RECORD.size() == 2);
         report("recovery", millisSince(Counters.failedNanos, Collections.max(Counters.FIRST_RECORD.values())));
 
         rig.flink.cancelJob(counters.job).get();
         rig.flink.requestJobResult(counters.job).get();
-        Counters.slow = false;
         long start = System.nanoTime();
         counters.start(3, config.set(StateRecoveryOptions.SAVEPOINT_PATH, last));
         counters.await(() -> Counters.FIRST_RECORD.size() == 3);
@@ -98,10 +106,8 @@ public final class Trial {
         report("back", millisSince(start, System.nanoTime()));
     }
 
-    /** A first, shorter run warms the JVM. */
     private void nexmark(String query) throws Exception {
         Rig rig = new Rig(backend, endpoints, 1, 1024, dir);
-        Nexmark.run(rig, query, NEXMARK_EVENTS / 10, false);
         Nexmark.Result result = Nexmark.run(rig, query, NEXMARK_EVENTS, false);
         report("rate", result.eventsPerSecond());
         report("result", result.rows() + " rows, digest " + Long.toHexString(result.digest()));
@@ -112,9 +118,10 @@ public final class Trial {
         long cacheMib = 64;
         Rig rig = new Rig(backend, endpoints, 1, cacheMib, dir);
         Counters counters = new Counters(rig, 10 * cacheMib * MIB, 512, async);
-        counters.start(1, checkpointsEvery(10));
-        counters.awaitFilled();
-        Counters.perSecond(10_000);
+        counters.fill(1, checkpointsEvery(10));
+        Counters.perSecond(1000L * SECONDS); // the JIT compiler needs that long on two busy cores
+        Duration cpu = cpu();
+        long records = Counters.PROCESSED.sum();
         double sum = 0;
         long cache = 0;
         for (int i = 0; i < 10 * SECONDS; i++) {
@@ -122,6 +129,7 @@ public final class Trial {
             cache = Math.max(cache, Gauges.sum("cacheBytes"));
         }
         report("rate", sum / (10 * SECONDS));
+        report("cpu", cpu().minus(cpu).toNanos() / 1e3 / (Counters.PROCESSED.sum() - records));
         report("cache", (double) cache / MIB);
         System.gc();
         report("heap", (double) (Runtime.getRuntime().totalMemory() - Runtime.getRuntime().freeMemory()) / MIB);
@@ -131,8 +139,7 @@ public final class Trial {
     private void disk(long stateBytes) throws Exception {
         Rig rig = new Rig(backend, endpoints, 1, 1024, dir);
         Counters counters = new Counters(rig, stateBytes, 1024, false);
-        counters.start(1, checkpointsEvery(5).set(CheckpointingOptions.MAX_RETAINED_CHECKPOINTS, 3));
-        counters.awaitFilled();
+        counters.fill(1, checkpointsEvery(5).set(CheckpointingOptions.MAX_RETAINED_CHECKPOINTS, 3));
         File node = new File(dir.toFile().listFiles((parent, name) -> name.startsWith("keelstate-java"))[0], "n1");
         for (String half : List.of("early", "late")) {
             long most = 0;
