@@ -106,6 +106,7 @@
                         </goals>
                         <configuration>
                             <outputFile>${project.build.directory}/keelstate-flink-2.2.jar</outputFile>
+                            <createDependencyReducedPom>false</createDependencyReducedPom>
                             <artifactSet>
                                 <excludes>
                                     <!-- Annotations, which nothing needs at run time. -->
