@@ -80,6 +80,9 @@ type ScanOptions struct {
 	// Limit bounds the number of entries; 0 means no bound. It also sizes the
 	// block that is fetched at once.
 	Limit int
+	// Once says that the entries are not needed again soon, so they should displace nothing
+	// from a cache.
+	Once bool
 }
 
 // Iterator walks a scan. Use: for it.Next() { ... }; err := it.Err(); it.Close().

@@ -17,7 +17,7 @@ using rocksdb::Status;
 struct ks_iter : Counted {
   std::string lo, hi;
   Slice lower, upper;
-  bool reverse = false, keys_only = false;
+  bool reverse = false, keys_only = false, once = false;
   // The current entry was handed out. The step from it is put off, because it may be long.
   bool taken = false;
   uint64_t skipped = 0;  // rows before the current entry
@@ -120,6 +120,7 @@ ks_status Fill(ks_iter* it, char* buf, size_t cap, size_t max_entries, ks_block*
 void Position(const Family& f, rocksdb_snapshot_t* v, bool has_hi, ks_iter* it) {
   ReadOptions ro;
   At(&ro, v);
+  ro.fill_cache = !it->once;
   it->lower = it->lo;
   it->upper = it->hi;
   if (!it->lo.empty()) ro.iterate_lower_bound = &it->lower;
@@ -211,6 +212,7 @@ ks_status ks_scan(ks_family* ref, rocksdb_snapshot_t* v, const char* lo, size_t 
     it->hi.assign(hi, hi_len);
     it->reverse = (flags & KS_SCAN_REVERSE) != 0;
     it->keys_only = (flags & KS_SCAN_KEYS_ONLY) != 0;
+    it->once = (flags & KS_SCAN_ONCE) != 0;
     Position(*ref, v, has_hi, it.get());
     int done = 0;
     ks_status st = Fill(it.get(), buf, cap, max_entries, block, &done);

@@ -66,6 +66,9 @@ func (s *Store) scan(fs families, id engine.FamilyID, at *C.rocksdb_snapshot_t, 
 	if o.KeysOnly {
 		flags |= C.KS_SCAN_KEYS_ONLY
 	}
+	if o.Once {
+		flags |= C.KS_SCAN_ONCE
+	}
 	if hi != nil {
 		flags |= C.KS_SCAN_HAS_HI
 	}

@@ -73,7 +73,7 @@ type stored struct {
 
 func (x *change) sweepRows(t *tree, holders []*Holder, budget uint64) (ended bool, err error) {
 	space := x.rows(t.number)
-	it := x.tx.Scan(x.Family, append(slices.Clone(space), t.sweep.next...), space.end(), engine.ScanOptions{})
+	it := x.tx.Scan(x.Family, append(slices.Clone(space), t.sweep.next...), space.end(), engine.ScanOptions{Once: true})
 	defer it.Close()
 	var key []byte
 	var rows []stored
