@@ -67,13 +67,12 @@ func (s rowSpace) end() []byte {
 // appendKey appends what all rows of a key start with.
 func (s rowSpace) appendKey(dst, key []byte) []byte {
 	dst = append(dst, s...)
-	for {
-		i := bytes.IndexByte(key, 0)
-		if i < 0 {
-			return append(append(dst, key...), 0x00, 0x01)
+	for _, c := range key { // Flink's rows are full of zeros, so searching for the next one is slower
+		if dst = append(dst, c); c == 0 {
+			dst = append(dst, 0xFF)
 		}
-		dst, key = append(append(dst, key[:i]...), 0x00, 0xFF), key[i+1:]
 	}
+	return append(dst, 0x00, 0x01)
 }
 
 // keyOf undoes appendKey.
