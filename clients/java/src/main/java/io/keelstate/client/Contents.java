@@ -17,12 +17,14 @@ public final class Contents {
     private final Engine engine;
     private final Cell cell;
     private final BranchQuery target;
+    private final boolean own;
     private final RowSize rowSize;
 
-    Contents(Engine engine, Cell cell, BranchQuery target, RowSize rowSize) {
+    Contents(Engine engine, Cell cell, BranchQuery target, boolean own, RowSize rowSize) {
         this.engine = engine;
         this.cell = cell;
         this.target = target;
+        this.own = own;
         this.rowSize = rowSize;
     }
 
@@ -55,7 +57,7 @@ public final class Contents {
             }
             Query query = cell.query(QueryKind.QUERY_KIND_BRANCH_RANGE).setBranch(range).setKeysOnly(keysOnly)
                     .setLimit(Math.min(maxRows, Limits.PAGE_ITEMS)).setPageBytes(Math.min(maxBytes, Limits.PAGE_BYTES)).build();
-            return engine.read(query, cell.hash()).thenApply(answer -> page(answer, keysOnly));
+            return engine.read(query, cell.hash(), own).thenApply(answer -> page(answer, keysOnly));
         });
     }
 
@@ -80,7 +82,7 @@ public final class Contents {
         }
         int asked = some.getKeysCount();
         Query query = cell.query(QueryKind.QUERY_KIND_BRANCH_GET).setBranch(some).setPageBytes(rowSize.pageBytes(asked, keyBytes)).build();
-        engine.read(query, cell.hash()).thenAccept(answer -> {
+        engine.read(query, cell.hash(), own).thenAccept(answer -> {
             collect(answer, asked, values);
             getRest(keys, values, result);
         }).exceptionally(thrown -> {

@@ -86,12 +86,20 @@ public final class Partition {
 
     /** Names the contents of a branch; nothing is sent. */
     public Contents branch(String id) {
-        return new Contents(engine, cell, BranchQuery.newBuilder().setBranch(id("branch", id)).build(), rowSize);
+        return new Contents(engine, cell, BranchQuery.newBuilder().setBranch(id("branch", id)).build(), false, rowSize);
+    }
+
+    /**
+     * Names the contents of a branch that this client has opened. Nobody else writes it, so most reads do without a quorum and still
+     * see every completed write. They may go on for a while after the branch has closed with its session.
+     */
+    public Contents ownBranch(String id) {
+        return new Contents(engine, cell, BranchQuery.newBuilder().setBranch(id("branch", id)).build(), true, rowSize);
     }
 
     /** Names the contents of a mark; nothing is sent. */
     public Contents mark(String id) {
-        return new Contents(engine, cell, BranchQuery.newBuilder().setMark(id("mark", id)).build(), rowSize);
+        return new Contents(engine, cell, BranchQuery.newBuilder().setMark(id("mark", id)).build(), false, rowSize);
     }
 
     private StateOuterClass.Mutation.Builder change(MutationOp op, BranchCall.Builder call) {

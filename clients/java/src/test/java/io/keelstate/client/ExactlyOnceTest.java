@@ -4,19 +4,12 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 
 import io.keelstate.client.testing.LocalCluster;
 import java.util.Arrays;
-import java.util.Comparator;
 import java.util.List;
 import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 
 @Tag("slow")
 class ExactlyOnceTest {
-    /** The ids of the shards, in the order of their key groups. */
-    private static List<String> shards(LocalCluster cluster) {
-        return cluster.keelctl("shard", "list", "--columns", "id,lo").lines().skip(1).map(line -> line.strip().split("\\s+"))
-                .sorted(Comparator.comparingInt(row -> Integer.parseInt(row[1]))).map(row -> row[0]).toList();
-    }
-
     @Test
     void writesKeepTheirOrderWhenLeadersDieOrFreeze() {
         try (LocalCluster cluster = LocalCluster.start(3, 2)) {
@@ -47,11 +40,11 @@ class ExactlyOnceTest {
             client.write(partitions.stream().map(partition -> partition.open("b", null, "")).toList()).join();
             Appender appender = new Appender(client, "shards");
             for (int i = 0; i < 2; i++) {
-                cluster.keelctl("shard", "split", shards(cluster).get(i), "--yes");
+                cluster.keelctl("shard", "split", cluster.shards().get(i), "--yes");
                 assertEquals(128, state.holders().join().size());
             }
             for (int i = 0; i < 2; i++) {
-                List<String> ids = shards(cluster);
+                List<String> ids = cluster.shards();
                 cluster.keelctl("shard", "merge", ids.get(0), ids.get(1), "--yes");
                 assertEquals(128, state.holders().join().size());
             }

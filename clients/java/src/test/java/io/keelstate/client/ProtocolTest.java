@@ -2,10 +2,13 @@ package io.keelstate.client;
 
 import static io.keelstate.client.Support.fails;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertNull;
 
 import java.io.IOException;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import keelstate.v1.Common.Token;
+import keelstate.v1.StateOuterClass.ReadRequest;
 import keelstate.v1.StateOuterClass.WriteRequest;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
@@ -60,6 +63,41 @@ class ProtocolTest {
         node.accept(expect(1, 4, 3, 3), 7);
         node.accept(second, 7);
         Support.all(writes).join();
+    }
+
+    private static Token at(long shard, long sequence) {
+        return Token.newBuilder().setShard(shard).setSequence(sequence).build();
+    }
+
+    /** Returns the token that the read's request asks for, or null if it is linearizable. */
+    private Token read(Contents contents, Token answer) throws InterruptedException {
+        CompletableFuture<Page> page = contents.page(null, null, 1, 1, false);
+        ReadRequest request = node.answerRead(answer);
+        page.join();
+        return request.hasReplica() ? request.getReplica().getAtLeast() : null;
+    }
+
+    @Test
+    void aReadOfAnOwnBranchAsksForTheNewestTokenOfItsShard() throws InterruptedException {
+        node.knowsBranches = true;
+        BranchedState<Integer> state = client.keyspace("any", Codecs.INT32).declareBranched("branched").join();
+        Partition low = state.partition(LOW, null);
+        Partition high = state.partition(HIGH, null);
+        assertNull(read(low.ownBranch("b"), at(1, 5)));
+        assertEquals(at(1, 5), read(low.ownBranch("b"), at(1, 5)));
+
+        CompletableFuture<Page> overtaken = low.ownBranch("b").page(null, null, 1, 1, false);
+        CompletableFuture<Void> write = client.write(List.of(low.close("other")));
+        node.accept(node.take(), at(1, 9));
+        write.join();
+        node.answerRead(at(1, 6));
+        overtaken.join();
+        assertEquals(at(1, 9), read(low.ownBranch("b"), at(1, 9)));
+
+        assertNull(read(low.branch("b"), at(1, 9)));
+        assertNull(read(low.mark("m"), at(1, 9)));
+        assertNull(read(high.ownBranch("b"), at(2, 3).toBuilder().setIncarnation(7).build()));
+        assertNull(read(high.ownBranch("b"), at(2, 3)), "a token of another incarnation would be refused");
     }
 
     @Test

@@ -8,9 +8,11 @@ import io.grpc.protobuf.StatusProto;
 import io.grpc.stub.StreamObserver;
 import java.io.IOException;
 import java.net.InetSocketAddress;
+import java.util.List;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.LinkedBlockingQueue;
+import java.util.function.Function;
 import keelstate.v1.ClusterGrpc;
 import keelstate.v1.ClusterOuterClass;
 import keelstate.v1.ClusterOuterClass.DeclareStateRequest;
@@ -22,19 +24,27 @@ import keelstate.v1.ClusterOuterClass.Topology;
 import keelstate.v1.Common;
 import keelstate.v1.Common.ErrorDetail;
 import keelstate.v1.StateGrpc;
+import keelstate.v1.StateOuterClass.ReadBatch;
+import keelstate.v1.StateOuterClass.ReadRequest;
+import keelstate.v1.StateOuterClass.ReadResult;
+import keelstate.v1.StateOuterClass.ReadResults;
 import keelstate.v1.StateOuterClass.WriteBatch;
 import keelstate.v1.StateOuterClass.WriteRequest;
 import keelstate.v1.StateOuterClass.WriteResult;
 import keelstate.v1.StateOuterClass.WriteResults;
 
-/** A node whose writes the test answers, for sequences that a real one shows only by chance. It does not know branched state. */
+/** A node whose writes and reads the test answers, for sequences that a real one shows only by chance. */
 final class ScriptedNode implements ClusterGrpc.AsyncService, StateGrpc.AsyncService, AutoCloseable {
     static final long DECLARED_AT = 40;
 
+    volatile boolean knowsBranches;
+
     private final Server server;
     private final BlockingQueue<WriteRequest> requests = new LinkedBlockingQueue<>();
+    private final BlockingQueue<ReadRequest> reads = new LinkedBlockingQueue<>();
     private final CompletableFuture<StreamObserver<Topology>> watch = new CompletableFuture<>();
     private volatile StreamObserver<WriteResults> results;
+    private volatile StreamObserver<ReadResults> readResults;
     private volatile Topology topology;
 
     /** It starts with two shards of 64 key groups. */
@@ -61,6 +71,19 @@ final class ScriptedNode implements ClusterGrpc.AsyncService, StateGrpc.AsyncSer
         answer(WriteResult.newBuilder().setTag(request.getTag()).setToken(Common.Token.newBuilder().setBarrier(barrier)));
     }
 
+    void accept(WriteRequest request, Common.Token token) {
+        answer(WriteResult.newBuilder().setTag(request.getTag()).setToken(token));
+    }
+
+    /** Answers the next read with empty pages, and returns it. */
+    ReadRequest answerRead(Common.Token token) throws InterruptedException {
+        ReadRequest request = reads.take();
+        ReadResult.Builder result = ReadResult.newBuilder().setTag(request.getTag()).setToken(token);
+        request.getQueriesList().forEach(query -> result.addAnswersBuilder());
+        readResults.onNext(ReadResults.newBuilder().addResults(result).build());
+        return request;
+    }
+
     void refuse(WriteRequest request, String reason) {
         answer(WriteResult.newBuilder().setTag(request.getTag()).setError(refusal(reason)));
     }
@@ -82,7 +105,7 @@ final class ScriptedNode implements ClusterGrpc.AsyncService, StateGrpc.AsyncSer
 
     @Override
     public void declareState(DeclareStateRequest request, StreamObserver<DeclareStateResponse> out) {
-        if (request.getDeclaration().getKind() == Common.StateKind.STATE_KIND_BRANCHED) {
+        if (!knowsBranches && request.getDeclaration().getKind() == Common.StateKind.STATE_KIND_BRANCHED) {
             out.onError(StatusProto.toStatusException(com.google.rpc.Status.newBuilder().setCode(Status.Code.INVALID_ARGUMENT.value())
                     .addDetails(Any.pack(refusal("invalid_argument").setField("declaration.kind").build())).build()));
         } else {
@@ -93,15 +116,25 @@ final class ScriptedNode implements ClusterGrpc.AsyncService, StateGrpc.AsyncSer
     @Override
     public StreamObserver<WriteBatch> writeStream(StreamObserver<WriteResults> out) {
         results = out;
+        return queueing(requests, WriteBatch::getRequestsList, out);
+    }
+
+    @Override
+    public StreamObserver<ReadBatch> readStream(StreamObserver<ReadResults> out) {
+        readResults = out;
+        return queueing(reads, ReadBatch::getRequestsList, out);
+    }
+
+    private static <B, Q> StreamObserver<B> queueing(BlockingQueue<Q> queue, Function<B, List<Q>> requestsOf, StreamObserver<?> out) {
         return new StreamObserver<>() {
             @Override
-            public void onNext(WriteBatch batch) {
-                requests.addAll(batch.getRequestsList());
+            public void onNext(B batch) {
+                queue.addAll(requestsOf.apply(batch));
             }
 
             @Override
             public void onError(Throwable cancelled) {
-                requests.clear();
+                queue.clear();
             }
 
             @Override

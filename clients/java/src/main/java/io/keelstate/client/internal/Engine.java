@@ -81,7 +81,12 @@ public final class Engine {
     }
 
     public CompletableFuture<Answer> read(Query query, int hash) {
-        Read read = new Read(query, hash, writes.era(), deadline());
+        return read(query, hash, false);
+    }
+
+    /** With own, the answer may lack the writes of other clients. */
+    public CompletableFuture<Answer> read(Query query, int hash, boolean own) {
+        Read read = new Read(query, hash, own, writes.era(), deadline());
         submit(read.future, () -> reads.read(read));
         return read.future;
     }

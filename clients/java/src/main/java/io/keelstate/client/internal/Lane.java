@@ -199,7 +199,7 @@ final class Lane {
                 retry(part, from, streamFailure);
             }
         } else {
-            network.router.sawBarrier(result.getToken().getBarrier());
+            network.saw(result.getToken());
             if (result.hasError()) {
                 refused(part, from, Failure.of(result.getError(), from.address()), result.getReplayed());
             } else {

@@ -4,6 +4,7 @@ import io.grpc.MethodDescriptor;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.function.BiConsumer;
+import keelstate.v1.Common.Token;
 import keelstate.v1.StateGrpc;
 import keelstate.v1.StateOuterClass.ReadBatch;
 import keelstate.v1.StateOuterClass.ReadRequest;
@@ -27,6 +28,7 @@ final class Network {
     final Connections connections;
     final Calls calls;
     final Router router;
+    final Positions positions = new Positions();
     private final Map<String, Pipe<WriteRequest, WriteResult, WriteBatch, WriteResults>> writePipes = new HashMap<>();
     private final Map<String, Pipe<ReadRequest, ReadResult, ReadBatch, ReadResults>> readPipes = new HashMap<>();
 
@@ -45,6 +47,12 @@ final class Network {
                 done.accept(null, failure);
             }
         });
+    }
+
+    /** Notes the token of an answer. */
+    void saw(Token token) {
+        router.sawBarrier(token.getBarrier());
+        positions.saw(token);
     }
 
     Pipe.Ticket write(String address, int bytes, WriteRequest.Builder request, BiConsumer<WriteResult, Failure> done) {

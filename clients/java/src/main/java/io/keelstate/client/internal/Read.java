@@ -13,6 +13,8 @@ final class Read {
     final CompletableFuture<Answer> future = new CompletableFuture<>();
     final Query query;
     final int hash;
+    /** Only this client writes what it reads, so it needs no quorum. */
+    final boolean own;
     final int bytes;
     final Era era;
     final long deadline;
@@ -20,9 +22,10 @@ final class Read {
     boolean alone;
     int brokenStreams;
 
-    Read(Query query, int hash, Era era, long deadline) {
+    Read(Query query, int hash, boolean own, Era era, long deadline) {
         this.query = query;
         this.hash = hash;
+        this.own = own;
         this.era = era;
         this.deadline = deadline;
         bytes = query.getSerializedSize() + 8;

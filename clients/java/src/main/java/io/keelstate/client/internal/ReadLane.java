@@ -4,6 +4,7 @@ import io.keelstate.client.internal.Router.Route;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.List;
+import keelstate.v1.Common.Token;
 import keelstate.v1.StateOuterClass.Answer;
 import keelstate.v1.StateOuterClass.ReadRequest;
 import keelstate.v1.StateOuterClass.ReadResult;
@@ -110,6 +111,10 @@ final class ReadLane {
         }
         wire.setShard(shard.id()).setEpoch(route.shard().epoch()).setIncarnation(route.incarnation())
                 .setMetadataRevision(network.router.revision());
+        Token position = network.positions.of(route);
+        if (position != null && request.reads.stream().allMatch(read -> read.own)) {
+            wire.getReplicaBuilder().setAtLeast(position);
+        }
         flying.add(request);
         request.ticket = network.read(route.address(), bytes, wire, (result, failure) -> answer(request, result, failure));
     }
@@ -124,7 +129,7 @@ final class ReadLane {
             failed(request, Failure.of("internal", request.route.address() + " answered another number of queries"), false);
         } else {
             pacer.answered(request.route);
-            network.router.sawBarrier(result.getToken().getBarrier());
+            network.saw(result.getToken());
             for (int i = 0; i < request.reads.size(); i++) {
                 deliver(request, request.reads.get(i), result.getAnswers(i));
             }

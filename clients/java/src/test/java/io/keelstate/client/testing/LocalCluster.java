@@ -87,6 +87,12 @@ public final class LocalCluster implements AutoCloseable {
         return Programs.run(command, dir);
     }
 
+    /** The ids of the shards, in the order of their key groups. */
+    public List<String> shards() {
+        return keelctl("shard", "list", "--columns", "id,lo").lines().skip(1).map(line -> line.strip().split("\\s+"))
+                .sorted(Comparator.comparingInt(row -> Integer.parseInt(row[1]))).map(row -> row[0]).toList();
+    }
+
     /** Kills a node with SIGKILL. */
     public void kill(int node) {
         nodes.get(node).kill();

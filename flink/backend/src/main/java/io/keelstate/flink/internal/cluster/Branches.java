@@ -115,7 +115,7 @@ public final class Branches implements RowStore, AutoCloseable {
                 : send(connection, doing, calls);
         sent.whenComplete((nothing, failure) -> opening.forEach(branch -> {
             if (failure == null) {
-                branch.opened.complete(branch.partition.branch(id));
+                branch.opened.complete(branch.partition.ownBranch(id));
             } else {
                 branch.opened.completeExceptionally(failure);
             }
@@ -200,7 +200,7 @@ public final class Branches implements RowStore, AutoCloseable {
         CompletableFuture<Void> opened = send("freezing the state for a " + what, calls, List.of());
         Connection own = connection.share();
         RowSource rows = new PartitionReader(own,
-                group -> partitions.containsKey(group) ? opened.thenApply(done -> partitions.get(group).branch(copy)) : null);
+                group -> partitions.containsKey(group) ? opened.thenApply(done -> partitions.get(group).ownBranch(copy)) : null);
         return new Frozen(rows, () -> {
             List<Mutation> undo = new ArrayList<>();
             partitions.values().forEach(partition -> undo.addAll(List.of(partition.close(copy), partition.release(copy))));
