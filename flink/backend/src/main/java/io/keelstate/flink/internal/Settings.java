@@ -35,9 +35,21 @@ public record Settings(Target target, String keyspace, String application, Optio
                 throw new IllegalConfigurationException("There is no setting " + key + ". The settings are " + known + ".");
             }
         }
+        requireUnit(config, KeelstateOptions.CACHE_SIZE, "mb");
+        requireUnit(config, KeelstateOptions.WRITE_BUFFER_SIZE, "mb");
+        requireUnit(config, KeelstateOptions.TIMEOUT, "s");
+        requireUnit(config, KeelstateOptions.TTL_SWEEP_INTERVAL, "s");
         Configuration options = new Configuration();
         OPTIONS.forEach(option -> copy(option, config, options));
         return options;
+    }
+
+    /** Flink would take a bare number as bytes or milliseconds, which is seldom meant. */
+    private static void requireUnit(ReadableConfig config, ConfigOption<?> option, String likely) {
+        String value = config.toMap().getOrDefault(option.key(), "").strip();
+        if (value.matches("[1-9]\\d*")) {
+            throw new IllegalConfigurationException(option.key() + " has no unit. Add one, as in \"" + value + " " + likely + "\".");
+        }
     }
 
     private static <T> void copy(ConfigOption<T> option, ReadableConfig from, Configuration to) {
