@@ -135,6 +135,13 @@ class BadInputTest {
     }
 
     @Test
+    void anotherKindOfStateDoesNotRestore() throws Exception {
+        var backend = rig.open(written());
+        assertThatThrownBy(() -> state(backend, new ListStateDescriptor<>("value", Types.INT)))
+                .hasMessageContainingAll("\"value\"", "VALUE", "LIST", "rename the state");
+    }
+
+    @Test
     void oversizedKeyIsRefusedAndTheLargestWorks() throws Exception {
         ListStateDescriptor<byte[]> list = new ListStateDescriptor<>("list", byte[].class);
         var backend = rig.open(StringSerializer.INSTANCE, 0, 1, List.of());

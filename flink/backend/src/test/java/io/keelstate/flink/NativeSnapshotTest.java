@@ -79,7 +79,7 @@ class NativeSnapshotTest {
     @ValueSource(strings = {"hashmap", "rocksdb"})
     void anotherKeyTypeIsRefused(String from) throws Exception {
         List<KeyedStateHandle> handles = List.of(writtenBy(from));
-        assertThatThrownBy(() -> rig.open(StringSerializer.INSTANCE, 0, 1, handles)).hasMessageContainingAll(from, "key serializer");
+        assertThatThrownBy(() -> rig.open(StringSerializer.INSTANCE, 0, 1, handles)).hasMessageContainingAll(from, "Keep the type of the key");
         rig.stored.awaitNothing();
         assertThat(state(rig.open(handles.get(0)), VALUE).value()).isEqualTo(1);
     }
@@ -89,7 +89,7 @@ class NativeSnapshotTest {
         IncrementalRemoteKeyedStateHandle whole = (IncrementalRemoteKeyedStateHandle) writtenBy("rocksdb");
         List<HandleAndLocalPath> rest = whole.getPrivateState().stream().filter(file -> !file.getLocalPath().endsWith(".sst")).toList();
         assertThatThrownBy(() -> rig.open(new IncrementalRemoteKeyedStateHandle(UUID.randomUUID(), whole.getKeyGroupRange(), 1, List.of(), rest,
-                whole.getMetaDataStateHandle()))).hasMessageContainingAll("rocksdb", ".sst");
+                whole.getMetaDataStateHandle()))).hasMessageContainingAll("rocksdb", ".sst", "files are complete");
     }
 
     @Test
@@ -98,7 +98,7 @@ class NativeSnapshotTest {
         new KeyedBackendSerializationProxy<>(IntSerializer.INSTANCE, List.of(new RegisteredKeyValueStateBackendMetaInfo<>("value",
                 StateDescriptor.Type.VALUE, VoidNamespaceSerializer.INSTANCE, IntSerializer.INSTANCE).snapshot()), false).write(meta);
         assertThatThrownBy(() -> rig.open(describedBy(meta.getCopyOfBuffer())))
-                .hasMessageContainingAll("ForSt", "state.backend.type", "canonical savepoint");
+                .hasMessageContainingAll("State V2 on ForSt", "state.backend.type", "Keep the job on ForSt");
     }
 
     @Test

@@ -1,5 +1,6 @@
 package io.keelstate.flink.internal.snapshot;
 
+import io.keelstate.flink.internal.cache.StoreException;
 import java.io.IOException;
 import java.io.InputStream;
 import java.util.List;
@@ -21,6 +22,7 @@ import org.apache.flink.runtime.state.StateBackendLoader;
 import org.apache.flink.runtime.state.metainfo.StateMetaInfoSnapshot.BackendStateType;
 import org.apache.flink.util.ExceptionUtils;
 import org.apache.flink.util.IOUtils;
+import org.apache.flink.util.StateMigrationException;
 import org.apache.flink.util.function.ThrowingConsumer;
 
 /**
@@ -34,12 +36,15 @@ record NativeSnapshot(String backend, KeyedStateHandle handle) {
         if (handle instanceof KeyGroupsStateHandle) {
             return new NativeSnapshot("hashmap", handle);
         }
-        if (handle instanceof IncrementalKeyedStateHandle files && !isOfAsyncForSt(files, classLoader)) {
-            return new NativeSnapshot("rocksdb", handle);
+        if (!(handle instanceof IncrementalKeyedStateHandle files)) {
+            throw new IOException("This is a checkpoint or native savepoint of a state backend that state.backend.type: keelstate cannot read ("
+                    + handle.getClass().getSimpleName() + "). Take a canonical savepoint with that backend, and restore it.");
         }
-        throw new IOException("This is a checkpoint or native savepoint of ForSt or another state backend (" + handle.getClass().getSimpleName()
-                + ") that state.backend.type: keelstate cannot read. It reads those of rocksdb and hashmap, and canonical savepoints. "
-                + "If that backend takes none, run the job on Keelstate from the start of its input.");
+        if (isOfAsyncForSt(files, classLoader)) {
+            throw new IOException("This is a checkpoint or native savepoint of State V2 on ForSt, which state.backend.type: keelstate cannot read, "
+                    + "and Flink takes no canonical savepoint of it. Keep the job on ForSt, or run it on Keelstate from the start of its input.");
+        }
+        return new NativeSnapshot("rocksdb", handle);
     }
 
     /** ForSt's handles are of the same class as RocksDB's, but only it describes states in the terms of State V2. */
@@ -70,9 +75,13 @@ record NativeSnapshot(String backend, KeyedStateHandle handle) {
                 IOUtils.closeQuietly(source);
                 source.dispose();
             }
+        } catch (StoreException e) {
+            throw e; // Keelstate failed, not the snapshot
         } catch (Exception e) {
             Throwable cause = ExceptionUtils.findThrowable(e, t -> t.getCause() == null).orElse(e);
-            throw new IOException("Copying a checkpoint or native savepoint of the " + backend + " backend failed: " + cause, e);
+            throw new IOException("Copying a checkpoint or native savepoint of the " + backend + " backend failed: " + cause + ". "
+                    + (cause instanceof StateMigrationException ? "Keep the type of the key."
+                            : "Check that its files are complete and that the TaskManager has room for them, or restore another one."), e);
         }
     }
 

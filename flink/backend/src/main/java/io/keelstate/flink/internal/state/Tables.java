@@ -100,7 +100,7 @@ public final class Tables {
             // The first schema may reconfigure the serializers. Key groups that would need another configuration are rewritten.
             boolean first = schema == schemas.get(0);
             RegisteredKeyValueStateBackendMetaInfo<N, V> meta = new RegisteredKeyValueStateBackendMetaInfo<>(schema.read(classLoader));
-            meta.checkStateMetaInfo(descriptor);
+            checkKind(meta, descriptor);
             TypeSerializerSchemaCompatibility<N> namespaceFit = meta.updateNamespaceSerializer(namespaces);
             if (namespaceFit.isIncompatible() || namespaceFit.isCompatibleAfterMigration()) {
                 throw new StateMigrationException("The new namespace serializer (" + namespaces + ") of state \"" + table.name()
@@ -129,6 +129,15 @@ public final class Tables {
         table.registered = new RegisteredKeyValueStateBackendMetaInfo<>(descriptor.getType(), table.name(), namespaces, values);
         table.savepointTransform = savepointTransform;
         return new Registered<>(table, namespaces, values);
+    }
+
+    private static void checkKind(RegisteredKeyValueStateBackendMetaInfo<?, ?> restored, StateDescriptor<?, ?> descriptor) {
+        try {
+            restored.checkStateMetaInfo(descriptor);
+        } catch (IllegalStateException e) {
+            throw new IllegalStateException("State \"" + descriptor.getName() + "\" was a " + restored.getStateType() + " state, and is now a "
+                    + descriptor.getType() + " state. Keep the old kind, or rename the state.", e);
+        }
     }
 
     private void migrate(Table table, Schema schema, TypeSerializer<?> to) throws IOException, StateMigrationException {
