@@ -38,7 +38,7 @@ public final class Bench {
                 bench.properties.add(arg);
             } else {
                 System.err.println("Unknown argument " + arg + ". Use any of " + PARTS
-                        + ", --rounds=N, -Devents=N, -Dseconds=N and -Dflink.KEY=VALUE.");
+                        + ", --rounds=N, -Devents=N, -Dseconds=N, -Doverwrites=N and -Dflink.KEY=VALUE.");
                 System.exit(2);
             }
         }
@@ -90,12 +90,14 @@ public final class Bench {
     }
 
     private void disk() throws IOException, InterruptedException {
-        String trial = "disk keelstate 256";
-        run(List.of(trial));
-        heading("A node's peak disk use, in multiples of 256 MiB of state that was overwritten " + Math.round(median(trial + " overwrites"))
-                + " times", "what", "first half", "second half");
-        row("tables", median(trial + " early"), median(trial + " late"));
-        row("with Raft's log and snapshots", median(trial + " earlyAll"), median(trial + " lateAll"));
+        List<String> sizes = List.of("256", "1000");
+        run(trials("disk", List.of("keelstate"), sizes));
+        heading("A node's peak disk use, in multiples of the state", "state, MiB", "what", "first half", "second half");
+        for (String size : sizes) {
+            String trial = "disk keelstate " + size;
+            row(size, "tables", median(trial + " early"), median(trial + " late"));
+            row(size, "with Raft's log and snapshots", median(trial + " earlyAll"), median(trial + " lateAll"));
+        }
     }
 
     private static List<String> trials(String kind, List<String> backends, List<String> variants) {

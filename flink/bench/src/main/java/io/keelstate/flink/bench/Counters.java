@@ -50,6 +50,8 @@ final class Counters {
     private final int valueBytes;
     private final boolean async;
     JobID job;
+    /** Overwrites keys without reading them. */
+    boolean blind;
 
     Counters(Rig rig, long stateBytes, int valueBytes, boolean async) {
         this.rig = rig;
@@ -64,8 +66,8 @@ final class Counters {
         KeyedStream<Long, Long> keyed = env.fromSource(new DataGeneratorSource<>(Counters::emit, Long.MAX_VALUE, Types.LONG),
                 WatermarkStrategy.noWatermarks(), "numbers").uid("numbers").filter(n -> n != NOTHING)
                 .keyBy(n -> n < count ? n : new SplittableRandom(n).nextLong(count), Types.LONG);
-        (async ? keyed.enableAsyncState() : keyed).process(new Rewrite(keys, valueBytes, async)).uid("counters").setParallelism(parallelism)
-                .sinkTo(new DiscardingSink<>()).setParallelism(parallelism);
+        (async ? keyed.enableAsyncState() : keyed).process(new Rewrite(blind ? Long.MAX_VALUE : keys, valueBytes, async))
+                .uid("counters").setParallelism(parallelism).sinkTo(new DiscardingSink<>()).setParallelism(parallelism);
         FIRST_RECORD.clear();
         job = rig.submit(env);
     }
@@ -81,10 +83,14 @@ final class Counters {
 
     void await(BooleanSupplier condition) throws Exception {
         while (!condition.getAsBoolean()) {
-            if (rig.flink.getJobStatus(job).get().isTerminalState()) {
-                rig.awaitEnd(job);
-            }
+            requireRunning();
             Thread.sleep(20);
+        }
+    }
+
+    void requireRunning() throws Exception {
+        if (rig.flink.getJobStatus(job).get().isTerminalState()) {
+            rig.awaitEnd(job);
         }
     }
 
@@ -125,15 +131,15 @@ final class Counters {
     private static final class Rewrite extends KeyedProcessFunction<Long, Long, Long> {
         private static final long serialVersionUID = 1L;
 
-        private final long keys;
+        private final long firstRead;
         private final int valueBytes;
         private final boolean async;
         private transient ValueState<byte[]> state;
         private transient org.apache.flink.api.common.state.v2.ValueState<byte[]> asyncState;
         private transient boolean begun;
 
-        Rewrite(long keys, int valueBytes, boolean async) {
-            this.keys = keys;
+        Rewrite(long firstRead, int valueBytes, boolean async) {
+            this.firstRead = firstRead;
             this.valueBytes = valueBytes;
             this.async = async;
         }
@@ -156,10 +162,10 @@ final class Counters {
                 throw new IllegalStateException("The trial fails this task.");
             }
             if (async) {
-                (n < keys ? asyncState.asyncUpdate(first(n)) : asyncState.asyncValue().thenCompose(old -> asyncState.asyncUpdate(next(n, old))))
-                        .thenAccept(nothing -> done());
+                (n < firstRead ? asyncState.asyncUpdate(first(n))
+                        : asyncState.asyncValue().thenCompose(old -> asyncState.asyncUpdate(next(n, old)))).thenAccept(nothing -> done());
             } else {
-                state.update(n < keys ? first(n) : next(n, state.value()));
+                state.update(n < firstRead ? first(n) : next(n, state.value()));
                 done();
             }
         }

@@ -17,6 +17,7 @@ public final class Trial {
     private static final long MIB = 1 << 20;
     private static final int SHARDS = 4;
     private static final long NEXMARK_EVENTS = Long.getLong("events", 2_000_000);
+    private static final int OVERWRITES = Integer.getInteger("overwrites", 6);
     private static final int SECONDS = Integer.getInteger("seconds", 30);
 
     private final Path dir = Path.of(System.getProperty("java.io.tmpdir"));
@@ -135,16 +136,19 @@ public final class Trial {
         report("heap", (double) (Runtime.getRuntime().totalMemory() - Runtime.getRuntime().freeMemory()) / MIB);
     }
 
-    /** The state is within the cache, so nearly every key changes between two checkpoints. */
+    /** Overwrites the state as fast as the cluster takes it. */
     private void disk(long stateBytes) throws Exception {
-        Rig rig = new Rig(backend, endpoints, 1, 1024, dir);
+        Rig rig = new Rig(backend, endpoints, 1, 256, dir);
         Counters counters = new Counters(rig, stateBytes, 1024, false);
+        counters.blind = true;
         counters.fill(1, checkpointsEvery(5).set(CheckpointingOptions.MAX_RETAINED_CHECKPOINTS, 3));
         File node = new File(dir.toFile().listFiles((parent, name) -> name.startsWith("keelstate-java"))[0], "n1");
         for (String half : List.of("early", "late")) {
             long most = 0;
             long total = 0;
-            for (int i = 0; i < 3 * SECONDS; i++) {
+            long end = Gauges.sum("bytesWritten") + OVERWRITES / 2 * stateBytes;
+            while (Gauges.sum("bytesWritten") < end) {
+                counters.requireRunning();
                 Thread.sleep(1000);
                 DiskUse use = DiskUse.of(node.toPath());
                 most = Math.max(most, use.tables());
@@ -153,6 +157,5 @@ public final class Trial {
             report(half, (double) most / stateBytes);
             report(half + "All", (double) total / stateBytes);
         }
-        report("overwrites", (double) Gauges.sum("bytesWritten") / stateBytes);
     }
 }
