@@ -100,7 +100,8 @@ public final class Branches implements RowStore, AutoCloseable {
                         + "cluster was rolled back or recovered to an earlier time. Restore another checkpoint or a savepoint; "
                         + "keelctl mark list shows what is left."
                 : "It was made in cluster " + mark.clusterId() + ", and " + KeelstateOptions.ENDPOINTS.key() + " names cluster " + here
-                        + ". Correct that setting. If the old cluster is gone, restore it from its own checkpoint, or restore a savepoint."), failure);
+                        + ". Correct that setting. If the old cluster is gone, restore it from its own checkpoint, "
+                        + "or restore a savepoint."), failure);
     }
 
     private Branch open(int group, String fromMark, Map<ByteBuffer, Integer> large, List<Mutation> calls) {
