@@ -440,25 +440,22 @@ func TestIsolatedLeaderServesNothingStale(t *testing.T) {
 		}
 	}()
 	k.Net.Isolate(string(testcluster.ID(old)), others...)
-	k.Eventually("another node leads", func() error {
+	leader := -1
+	k.seq++
+	// On a busy machine the new leader may lose its lease. The session applies a repeated write once.
+	k.Eventually("another node leads and takes a write", func() error {
 		for _, i := range k.Running() {
 			if i != old && k.Node(i).Leads(1) {
+				leader = i
+				res := k.submit(i, k.request(k.seq, k.put("k", "2"), k.appendTo("l", "2"), k.mapPut("m", "u", "2"), k.add("s", 1)))
+				if res.Err != nil {
+					return res.Err
+				}
 				return nil
 			}
 		}
 		return fmt.Errorf("not yet")
 	})
-	leader := -1
-	for _, i := range k.Running() {
-		if i != old && k.Node(i).Leads(1) {
-			leader = i
-		}
-	}
-	k.seq++
-	res := k.submit(leader, k.request(k.seq, k.put("k", "2"), k.appendTo("l", "2"), k.mapPut("m", "u", "2"), k.add("s", 1)))
-	if res.Err != nil {
-		t.Fatalf("write at the new leader: %v", res.Err)
-	}
 	close(acked)
 	// Long enough for many reads at the old leader, then heal.
 	reads := 0
