@@ -13,7 +13,7 @@ func (s *Store) WhenWritable(do func() error) error {
 		return err
 	}
 	defer s.gate.leave()
-	s.pay()
+	s.pay(0)
 	return s.waitForSpace(func() error {
 		if err := s.failed(); err != nil {
 			return err

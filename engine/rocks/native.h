@@ -145,9 +145,9 @@ ks_status ks_merge_small_files(ks_store* s, ks_family* f);
 // The number of range deletions that were written since a flush last began.
 uint64_t ks_range_deletions(ks_store* s);
 
-// The most files on level 0 among the families that were written since the last call, or had
-// at least many then.
-uint64_t ks_level0_files(ks_store* s, uint64_t many);
+// The largest backlog of compactions among the families that were written since the last call,
+// or had at least many then. It is counted in files on level 0.
+uint64_t ks_backlog(ks_store* s, uint64_t many);
 
 // Keeps this thread from syncing what is under a path, until it is called with NULL.
 void ks_skip_syncs_under(const char* path);

@@ -110,7 +110,7 @@ struct ks_family : keelstate::Counted {
   const std::shared_ptr<keelstate::Switches> switches = std::make_shared<keelstate::Switches>();
   mutable std::atomic<uint64_t> gets{0}, prefix_scans{0}, absent{0}, ordered_scans{0};  // see ks_usage
   mutable std::atomic<bool> written{true};  // see ks_merge_small_files
-  mutable std::atomic<bool> watched{true};  // see ks_level0_files
+  mutable std::atomic<bool> watched{true};  // see ks_backlog
   // Both are borrowed from grocksdb.
   rocksdb::DB* db = nullptr;
   rocksdb::ColumnFamilyHandle* handle = nullptr;

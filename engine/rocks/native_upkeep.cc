@@ -4,6 +4,7 @@
 // ascend, as those of a list do, would leave one file for every flush.
 
 #include <algorithm>
+#include <sstream>
 
 #include "native_internal.h"
 
@@ -52,6 +53,34 @@ rocksdb::Status MergeSmallFiles(ks_store* s, const Family& f) {
   return rocksdb::Status::OK();
 }
 
+// Backlog returns the files on level 0, or more if the levels below it are behind.
+//
+// RocksDB gives level 0 the first turn, and tolerates 64 GiB of work on the others. So under
+// steady overload, deletions would not reach the last level, and old rows would fill the disk.
+// Those levels should hold a quarter of the last one. An excess of kToleratedMiB counts as
+// many files, and each further step as one more.
+uint64_t Backlog(const Family& f, uint64_t many) {
+  constexpr uint64_t kToleratedMiB = 64, kStepMiB = 8;
+  std::string text;
+  if (!f.db->GetProperty(f.handle, "rocksdb.levelstats", &text)) return 0;
+  std::istringstream rows(text.substr(text.rfind('-') + 1));  // below the heading
+  uint64_t level, files, mib, level0 = 0, between = 0, last = 0;
+  while (rows >> level >> files >> mib) {
+    if (level == 0) {
+      level0 = files;
+    } else if (files > 0) {
+      between += last;
+      last = mib;
+    }
+  }
+  // What RocksDB does not mean to compact would hold the writes back for ever.
+  uint64_t pending = 0;
+  f.db->GetIntProperty(f.handle, "rocksdb.estimate-pending-compaction-bytes", &pending);
+  const uint64_t excess = std::min(between - std::min(between, last / 3), pending >> 20);
+  if (excess < kToleratedMiB) return level0;
+  return std::max(level0, many + (excess - kToleratedMiB) / (kStepMiB + last / 50));
+}
+
 }  // namespace
 }  // namespace keelstate
 
@@ -68,13 +97,12 @@ ks_status ks_merge_small_files(ks_store* s, ks_family* f) {
   });
 }
 
-uint64_t ks_level0_files(ks_store* s, uint64_t many) {
+uint64_t ks_backlog(ks_store* s, uint64_t many) {
   std::lock_guard<std::mutex> lock(s->mu);
   uint64_t most = 0;
-  std::string text;
   for (auto& [id, f] : s->families) {
-    if (!f->watched.load() || !s->db->GetProperty(f->handle, "rocksdb.num-files-at-level0", &text)) continue;
-    const uint64_t files = strtoull(text.c_str(), nullptr, 10);
+    if (!f->watched.load()) continue;
+    const uint64_t files = Backlog(*f, many);
     f->watched.store(files >= many);
     most = std::max(most, files);
   }

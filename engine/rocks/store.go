@@ -207,7 +207,7 @@ func (s *Store) Write(b *engine.Batch) error {
 	if len(p) == 0 {
 		return nil
 	}
-	s.pay()
+	s.pay(len(p))
 	write := func() error { return s.writePacked(p) }
 	if err := s.waitForSpace(write); err != nil {
 		return fmt.Errorf("writing batch of %d operations: %w", b.Len(), err)
