@@ -79,7 +79,8 @@ public final class Bench {
     }
 
     private void large() throws IOException, InterruptedException {
-        List<String> trials = List.of("large keelstate v2", "large forst v2", "large rocksdb v1", "large keelstate v1");
+        List<String> trials = List.of("large keelstate v2", "large forst v2", "large rocksdb v1", "large keelstate v1",
+                "large keelstate v2-one-node");
         run(trials);
         heading("640 MiB of state with 64 MiB of managed memory", "backend and API", "records/s", "against the first",
                 "Flink's CPU per record, microseconds", "cache, MiB", "heap, MiB");
@@ -92,11 +93,13 @@ public final class Bench {
     private void disk() throws IOException, InterruptedException {
         List<String> sizes = List.of("256", "1000");
         run(trials("disk", List.of("keelstate"), sizes));
-        heading("A node's peak disk use, in multiples of the state", "state, MiB", "what", "first half", "second half");
+        heading("A node's peak disk use, in multiples of the state", "state, MiB", "what", "first third", "second third", "last third", "MiB/s");
         for (String size : sizes) {
             String trial = "disk keelstate " + size;
-            row(size, "tables", median(trial + " early"), median(trial + " late"));
-            row(size, "with Raft's log and snapshots", median(trial + " earlyAll"), median(trial + " lateAll"));
+            for (String what : List.of("tables", "all")) {
+                String key = trial + " " + what;
+                row(size, what, median(key + 1), median(key + 2), median(key + 3), median(trial + " rate"));
+            }
         }
     }
 

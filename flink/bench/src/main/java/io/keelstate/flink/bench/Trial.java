@@ -24,19 +24,19 @@ public final class Trial {
     private final String backend;
     private final List<String> endpoints;
 
-    private Trial(String backend) {
+    private Trial(String backend, int nodes) {
         this.backend = backend;
-        endpoints = backend.equals("keelstate") ? LocalCluster.start(3, SHARDS).endpoints() : List.of();
+        endpoints = backend.equals("keelstate") ? LocalCluster.start(nodes, SHARDS).endpoints() : List.of();
     }
 
     public static void main(String[] args) {
         int status = 0;
         try {
-            Trial trial = new Trial(args[1]);
+            Trial trial = new Trial(args[1], args[2].endsWith("-one-node") ? 1 : 3);
             switch (args[0]) {
                 case "scale" -> trial.scale(Long.parseLong(args[2]) * MIB);
                 case "nexmark" -> trial.nexmark(args[2]);
-                case "large" -> trial.large(args[2].equals("v2"));
+                case "large" -> trial.large(args[2].startsWith("v2"));
                 case "disk" -> trial.disk(Long.parseLong(args[2]) * MIB);
                 default -> throw new IllegalArgumentException("no trial " + args[0]);
             }
@@ -143,10 +143,11 @@ public final class Trial {
         counters.blind = true;
         counters.fill(1, checkpointsEvery(5).set(CheckpointingOptions.MAX_RETAINED_CHECKPOINTS, 3));
         File node = new File(dir.toFile().listFiles((parent, name) -> name.startsWith("keelstate-java"))[0], "n1");
-        for (String half : List.of("early", "late")) {
+        long start = System.nanoTime();
+        for (int third = 1; third <= 3; third++) {
             long most = 0;
             long total = 0;
-            long end = Gauges.sum("bytesWritten") + OVERWRITES / 2 * stateBytes;
+            long end = Gauges.sum("bytesWritten") + OVERWRITES * stateBytes / 3;
             while (Gauges.sum("bytesWritten") < end) {
                 counters.requireRunning();
                 Thread.sleep(1000);
@@ -154,8 +155,9 @@ public final class Trial {
                 most = Math.max(most, use.tables());
                 total = Math.max(total, use.all());
             }
-            report(half, (double) most / stateBytes);
-            report(half + "All", (double) total / stateBytes);
+            report("tables" + third, (double) most / stateBytes);
+            report("all" + third, (double) total / stateBytes);
         }
+        report("rate", 1000.0 * OVERWRITES * stateBytes / MIB / millisSince(start, System.nanoTime()));
     }
 }
