@@ -32,10 +32,9 @@ func (t *tree) backlog() *Backlog {
 		opens += s.opens
 		b.Left -= min(b.Left, s.found.keptBytes+s.found.freedBytes)
 	}
-	// A sweep reads the whole tree, so it waits for a share of it. The estimate takes new keys
-	// for replaced ones: a tree that only grows waits until it has doubled.
+	// A sweep reads the whole tree, so it waits for a share of it.
 	share := b.KeptBytes / 4
-	if t.last.freedBytes < b.KeptBytes/16 {
+	if t.growing() {
 		share = b.KeptBytes
 	}
 	b.Pending = b.Garbage > 0 || opens > 0 || b.Running

@@ -9,7 +9,7 @@ import (
 
 // Frozen: every replica must sweep the same rows.
 const (
-	// A tree with this much garbage, and as much as it keeps, is overdue.
+	// A tree with less garbage is never overdue.
 	overdueBytes = 1 << 20
 	// writersShare is how many bytes a write to an overdue tree sweeps per byte of its own.
 	// So garbage stays bounded however fast clients write.
@@ -26,7 +26,17 @@ func (t *tree) debt() uint64 {
 	return t.garbage
 }
 
-func (t *tree) overdue() bool { return t.debt() >= max(overdueBytes, t.last.keptBytes) }
+// growing says that the last sweep found little. The estimate of garbage takes new keys for
+// replaced ones, so such a tree is not swept again until it has doubled.
+func (t *tree) growing() bool { return t.last.freedBytes < t.last.keptBytes/16 }
+
+func (t *tree) overdue() bool {
+	share := t.last.keptBytes / 2
+	if t.growing() {
+		share = t.last.keptBytes
+	}
+	return t.debt() >= max(overdueBytes, share)
+}
 
 // sweepAndSave continues the tree's sweep or begins one. It decides at least one key.
 func (x *change) sweepAndSave(t *tree, budget uint64) error {

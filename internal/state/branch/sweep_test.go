@@ -113,7 +113,7 @@ func TestGarbageIsBounded(t *testing.T) {
 			}
 		})
 		t.Run(name+" with writers alone", func(t *testing.T) {
-			if most := churn(newBench(t), checkpoints, load, func() {}); most > 12*live {
+			if most := churn(newBench(t), checkpoints, load, func() {}); most > 6*live {
 				t.Errorf("%d bytes for %d live ones", most, live)
 			}
 		})
