@@ -60,7 +60,7 @@ rocksdb::Status MergeSmallFiles(ks_store* s, const Family& f) {
 // Those levels should hold a quarter of the last one. An excess of kToleratedMiB counts as
 // many files, and each further step as one more.
 uint64_t Backlog(const Family& f, uint64_t many) {
-  constexpr uint64_t kToleratedMiB = 64, kStepMiB = 8;
+  constexpr uint64_t kToleratedMiB = 64, kStepMiB = 4;
   std::string text;
   if (!f.db->GetProperty(f.handle, "rocksdb.levelstats", &text)) return 0;
   std::istringstream rows(text.substr(text.rfind('-') + 1));  // below the heading
@@ -78,7 +78,7 @@ uint64_t Backlog(const Family& f, uint64_t many) {
   f.db->GetIntProperty(f.handle, "rocksdb.estimate-pending-compaction-bytes", &pending);
   const uint64_t excess = std::min(between - std::min(between, last / 3), pending >> 20);
   if (excess < kToleratedMiB) return level0;
-  return std::max(level0, many + (excess - kToleratedMiB) / (kStepMiB + last / 50));
+  return std::max(level0, many + (excess - kToleratedMiB) / (kStepMiB + last / 100));
 }
 
 }  // namespace
