@@ -16,17 +16,20 @@ import org.apache.flink.configuration.StateRecoveryOptions;
 public final class Trial {
     private static final long MIB = 1 << 20;
     private static final int SHARDS = 4;
+    private static final int RETAINED = 3;
     private static final long NEXMARK_EVENTS = Long.getLong("events", 2_000_000);
     private static final int OVERWRITES = Integer.getInteger("overwrites", 15);
     private static final int SECONDS = Integer.getInteger("seconds", 30);
 
     private final Path dir = Path.of(System.getProperty("java.io.tmpdir"));
     private final String backend;
+    private final LocalCluster cluster;
     private final List<String> endpoints;
 
     private Trial(String backend, int nodes) {
         this.backend = backend;
-        endpoints = backend.equals("keelstate") ? LocalCluster.start(nodes, SHARDS).endpoints() : List.of();
+        cluster = backend.equals("keelstate") ? LocalCluster.start(nodes, SHARDS) : null;
+        endpoints = cluster == null ? List.of() : cluster.endpoints();
     }
 
     public static void main(String[] args) {
@@ -138,10 +141,11 @@ public final class Trial {
 
     /** Overwrites the state as fast as the cluster takes it. */
     private void disk(long stateBytes) throws Exception {
+        System.setProperty("flink." + CheckpointingOptions.MAX_RETAINED_CHECKPOINTS.key(), String.valueOf(RETAINED)); // a job's own is ignored
         Rig rig = new Rig(backend, endpoints, 1, 256, dir);
         Counters counters = new Counters(rig, stateBytes, 1024, false);
         counters.blind = true;
-        counters.fill(1, checkpointsEvery(5).set(CheckpointingOptions.MAX_RETAINED_CHECKPOINTS, 3));
+        counters.fill(1, checkpointsEvery(5));
         File node = new File(dir.toFile().listFiles((parent, name) -> name.startsWith("keelstate-java"))[0], "n1");
         long start = System.nanoTime();
         for (int third = 1; third <= 3; third++) {
@@ -159,5 +163,9 @@ public final class Trial {
             report("all" + third, (double) total / stateBytes);
         }
         report("rate", 1000.0 * OVERWRITES * stateBytes / MIB / millisSince(start, System.nanoTime()));
+        long marks = cluster.keelctl("mark", "list", "--columns", "id").lines().count() - 1;
+        if (marks < RETAINED) {
+            throw new IllegalStateException("The cluster has " + marks + " marks, but the job should retain " + RETAINED + " checkpoints.");
+        }
     }
 }
