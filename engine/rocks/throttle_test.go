@@ -79,11 +79,7 @@ func TestWritesSlowDownWhileLowerLevelsAreBehind(t *testing.T) {
 			t.Fatalf("with a large level above the last and %d files on level 0, writes wait: %t", stats.Level0Files, got)
 		}
 	}()
-	for deadline := time.Now().Add(time.Minute); s.Stats().PendingCompact > 0; time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("the compactions do not end")
-		}
-	}
+	eventually(t, "the compactions have ended", func() bool { return s.Stats().PendingCompact == 0 })
 	if owes(t, s) {
 		t.Error("writes still wait after the compactions")
 	}
