@@ -149,6 +149,9 @@ uint64_t ks_range_deletions(ks_store* s);
 // or had at least many then. It is counted in files on level 0.
 uint64_t ks_backlog(ks_store* s, uint64_t many);
 
+// Gives the flushes of all stores at least so many threads.
+void ks_reserve_flush_threads(int threads);
+
 // Keeps this thread from syncing what is under a path, until it is called with NULL.
 void ks_skip_syncs_under(const char* path);
 

@@ -63,4 +63,8 @@ rocksdb::Env* StoreEnv() {
 
 }  // namespace keelstate
 
+extern "C" void ks_reserve_flush_threads(int threads) {
+  keelstate::StoreEnv()->IncBackgroundThreadsIfNeeded(threads, rocksdb::Env::HIGH);
+}
+
 extern "C" void ks_skip_syncs_under(const char* path) { keelstate::unsynced = path == nullptr ? "" : path; }

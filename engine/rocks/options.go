@@ -42,7 +42,9 @@ func (d *Driver) databaseOptions(dir string, families int) (*C.ks_store, *grocks
 	o.SetMaxFileOpeningThreads(1)
 	// Writers wait for flushes, so one store's flush should not queue behind another's.
 	flushes := max(min(2, d.options.BackgroundJobs-1), d.options.BackgroundJobs/4, 1)
-	o.SetMaxBackgroundFlushes(flushes)                                      //nolint:staticcheck // its successor gives flushes one thread of up to seven
+	C.ks_reserve_flush_threads(C.int(flushes))
+	// Two flushes of one store take each other's memtables. If one then fails, RocksDB 7.8 breaks an assertion.
+	o.SetMaxBackgroundFlushes(1)                                            //nolint:staticcheck // its successor cannot bound the flushes alone
 	o.SetMaxBackgroundCompactions(max(d.options.BackgroundJobs-flushes, 1)) //nolint:staticcheck // the same
 	o.SetMaxSubcompactions(1)
 	o.CompactionReadaheadSize(1 << 20) // files are opened for random reads, so the kernel reads no further
