@@ -27,7 +27,7 @@ func (t *tree) debt() uint64 {
 }
 
 // growing says that the last sweep found little. The estimate of garbage takes new keys for
-// replaced ones, so such a tree is not swept again until it has doubled.
+// replaced ones, so such a tree is not swept again until it has doubled. Frozen, as overdue is.
 func (t *tree) growing() bool { return t.last.freedBytes < t.last.keptBytes/16 }
 
 func (t *tree) overdue() bool {
