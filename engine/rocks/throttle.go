@@ -17,7 +17,7 @@ const (
 	// firstDelay is the wait for a MiB at throttleFiles. It doubles with every second file.
 	firstDelay = 20 * time.Millisecond
 	// maxDelay bounds the wait of a small write, and maxOwed any wait and what is carried over.
-	maxDelay, maxOwed = 50 * time.Millisecond, time.Second
+	maxDelay, maxOwed = 50 * time.Millisecond, 3 * time.Second
 	// lookBytes are written between two looks at level 0 while nothing waits.
 	lookBytes = 1 << 20
 )
