@@ -56,6 +56,9 @@ type GroupOptions struct {
 	// BeforeVote sees a vote or pre-vote request right before raft does, and may change
 	// its header. It must not block. May be nil.
 	BeforeVote func(header *raft.RPCHeader, lastTerm, lastIndex uint64)
+	// Room is asked after each append. Unless it returns nil, further appends and installs wait
+	// until that channel is closed, while votes and heartbeats go on. It must not block. May be nil.
+	Room func() <-chan struct{}
 	// Feed lets pipelines pace their appends. Nil: they send what raft gives them, at once.
 	Feed Feed
 	// PeerGone is told when all connections with a node have closed and a new one has
@@ -231,11 +234,11 @@ func (g *Group) enqueue(in inbound, urgent bool) {
 	}
 }
 
-func (g *Group) next() (in inbound, ok bool) {
+func (g *Group) next(onlyUrgent bool) (in inbound, ok bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	q := &g.mu.urgent
-	if len(*q) == 0 {
+	if len(*q) == 0 && !onlyUrgent {
 		q = &g.mu.bulk
 	}
 	if len(*q) == 0 {
@@ -257,10 +260,14 @@ func (g *Group) next() (in inbound, ok bool) {
 // vote or heartbeat overtakes the appends that wait here.
 func (g *Group) pump() {
 	answer := make(chan raft.RPCResponse, 1) // empty between two requests
+	var room <-chan struct{}                 // nil unless appends wait
 	for {
-		in, ok := g.next()
+		in, ok := g.next(room != nil)
 		if !ok {
 			select {
+			case <-room:
+				room = nil
+				continue
 			case <-g.wake:
 				continue
 			case <-g.done:
@@ -298,6 +305,9 @@ func (g *Group) pump() {
 		case a := <-answer:
 			if !g.quiet() {
 				in.respond(a.Response, a.Error)
+			}
+			if m, ok := in.cmd.(*raft.AppendEntriesRequest); ok && m.LeaderCommitIndex > 0 && g.opts.Room != nil {
+				room = g.opts.Room()
 			}
 		case <-g.done:
 			in.respond(nil, g.gone())

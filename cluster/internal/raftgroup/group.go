@@ -114,6 +114,8 @@ type Hooks struct {
 	Changed func()
 	// Applied is the index of the newest command that was applied here.
 	Applied func() uint64
+	// WaitApplied waits until Applied has reached an index or cannot; may be nil.
+	WaitApplied func(ctx context.Context, index uint64) error
 	// Stopped is told why the log or the term guard stopped the replica.
 	Stopped func(error)
 }
@@ -162,7 +164,7 @@ func (g *Group) Start(t *transport.Transport, h Hooks, bootstrap *raft.Configura
 	g.early = &earlyLog{LogStore: snapshotLogs{quietLogs{logs, g}, h.Snaps}, replicated: g.needsFollowers, spawn: g.Spawn}
 	wire, err := t.Group(g.ID, transport.GroupOptions{Local: conf.LocalID, PrepareSnapshot: h.Prepare, SnapshotRefused: h.Refused,
 		AwaitDurable: g.early.awaitDurable, BeforeVote: g.beforeVote, Beat: g.opts.ElectionTimeout / 4,
-		Feed: feed{g}, PeerGone: g.peerGone,
+		Feed: feed{g}, PeerGone: g.peerGone, Room: func() <-chan struct{} { return g.room(h) },
 		HasSnapshot:  func(m transport.SnapshotMeta) (bool, error) { return g.HasSnapshot(h.Snaps, m) },
 		SnapshotOver: func(index uint64) (uint64, error) { return g.snapshotOver(h.Snaps, index) }})
 	if err != nil {
