@@ -18,7 +18,7 @@ public final class Trial {
     private static final int SHARDS = 4;
     private static final int RETAINED = 3;
     private static final long NEXMARK_EVENTS = Long.getLong("events", 2_000_000);
-    private static final int OVERWRITES = Integer.getInteger("overwrites", 15);
+    private static final int OVERWRITES = Integer.getInteger("overwrites", 12);
     private static final int SECONDS = Integer.getInteger("seconds", 30);
 
     private final Path dir = Path.of(System.getProperty("java.io.tmpdir"));
