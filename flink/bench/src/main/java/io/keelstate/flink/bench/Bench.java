@@ -23,6 +23,7 @@ public final class Bench {
     private final Map<String, List<String>> results = new HashMap<>();
     private final List<String> properties = new ArrayList<>();
     private int rounds = 3;
+    private List<String> sizes = List.of("256", "1000");
 
     private Bench() {}
 
@@ -34,11 +35,13 @@ public final class Bench {
                 parts.add(arg);
             } else if (arg.matches("--rounds=[1-9]\\d?")) {
                 bench.rounds = Integer.parseInt(arg.substring("--rounds=".length()));
+            } else if (arg.matches("--disk-state=[1-9]\\d{0,5}")) {
+                bench.sizes = List.of(arg.substring("--disk-state=".length()));
             } else if (arg.startsWith("-D")) {
                 bench.properties.add(arg);
             } else {
                 System.err.println("Unknown argument " + arg + ". Use any of " + PARTS
-                        + ", --rounds=N, -Devents=N, -Dseconds=N, -Doverwrites=N and -Dflink.KEY=VALUE.");
+                        + ", --rounds=N, --disk-state=MIB, -Devents=N, -Dseconds=N, -Doverwrites=N and -Dflink.KEY=VALUE.");
                 System.exit(2);
             }
         }
@@ -91,7 +94,6 @@ public final class Bench {
     }
 
     private void disk() throws IOException, InterruptedException {
-        List<String> sizes = List.of("256", "1000");
         run(trials("disk", List.of("keelstate"), sizes));
         heading("A node's peak disk use, in multiples of the state", "state, MiB", "what", "first third", "second third", "last third", "MiB/s");
         for (String size : sizes) {
@@ -137,8 +139,7 @@ public final class Bench {
             }
             throw new IllegalStateException("The trial \"" + trial + "\" failed.");
         } finally {
-            process.destroyForcibly();
-            Thread.sleep(1000); // for its nodes to end
+            process.destroyForcibly().waitFor();
             FileUtils.deleteDirectoryQuietly(new File(dir.toString()));
         }
     }

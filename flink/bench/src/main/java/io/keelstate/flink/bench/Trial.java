@@ -13,7 +13,7 @@ import org.apache.flink.configuration.ExternalizedCheckpointRetention;
 import org.apache.flink.configuration.StateRecoveryOptions;
 
 /** One measurement in a JVM of its own, with new nodes. Its arguments are the kind, the backend and a variant. It prints name=value lines. */
-public final class Trial {
+public final class Trial implements AutoCloseable {
     private static final long MIB = 1 << 20;
     private static final int SHARDS = 4;
     private static final int RETAINED = 3;
@@ -34,8 +34,7 @@ public final class Trial {
 
     public static void main(String[] args) {
         int status = 0;
-        try {
-            Trial trial = new Trial(args[1], args[2].endsWith("-one-node") ? 1 : 3);
+        try (Trial trial = new Trial(args[1], args[2].endsWith("-one-node") ? 1 : 3)) {
             switch (args[0]) {
                 case "scale" -> trial.scale(Long.parseLong(args[2]) * MIB);
                 case "nexmark" -> trial.nexmark(args[2]);
@@ -49,7 +48,15 @@ public final class Trial {
         }
         report("status", status);
         System.out.flush();
-        Runtime.getRuntime().halt(status); // the nodes end with this process
+        Runtime.getRuntime().halt(status);
+    }
+
+    /** Waits until the nodes have ended, so that they neither disturb the next trial nor leave files behind. */
+    @Override
+    public void close() {
+        if (cluster != null) {
+            cluster.close();
+        }
     }
 
     private static void report(String name, Object value) {
