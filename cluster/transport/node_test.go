@@ -78,6 +78,21 @@ func TestHandshakeRefusals(t *testing.T) {
 	}
 }
 
+// A node that refuses a peer in both directions logs each direction once.
+func TestRefusalInOneDirectionDoesNotSilenceTheOther(t *testing.T) {
+	n := memnet.New(1)
+	a := startNode(t, n, "a", func(o *Options) { o.CheckPeer = func(Identity) error { return base.ErrIdentity } })
+	b := startNode(t, n, "b")
+	_, err := b.Call(ctxFor(t, 5*time.Second), "a", methodEcho, nil)
+	wantIs(t, err, base.ErrIdentity)
+	eventually(t, "the listener's warning", func() bool { return a.log.count("node connection refused") > 0 })
+	_, err = a.Call(ctxFor(t, 5*time.Second), "b", methodEcho, nil)
+	wantIs(t, err, base.ErrIdentity)
+	if in, out := a.log.count("node connection refused"), a.log.count("node refused"); in != 1 || out != 1 {
+		t.Errorf("%d warnings as the listener and %d as the dialer", in, out)
+	}
+}
+
 // TestForeignBytes: a peer that speaks something else is cut off.
 func TestForeignBytes(t *testing.T) {
 	n := memnet.New(1)

@@ -278,7 +278,7 @@ func (t *Transport) group(id base.GroupID) *Group {
 	return t.mu.groups[id]
 }
 
-// limitedLog logs one message per key and interval. The keys come from the
+// limitedLog logs each message once per key and interval. The keys come from the
 // network, so their number is bounded: when it is full the map starts afresh.
 type limitedLog struct {
 	log      *slog.Logger
@@ -294,6 +294,7 @@ func newLimitedLog(l *slog.Logger, interval time.Duration) *limitedLog {
 }
 
 func (l *limitedLog) warn(key, msg string, args ...any) {
+	key = msg + "\x00" + key
 	l.mu.Lock()
 	now := time.Now()
 	last, seen := l.last[key]
