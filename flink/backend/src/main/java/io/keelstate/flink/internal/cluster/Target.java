@@ -44,6 +44,7 @@ public record Target(List<String> endpoints, Optional<String> tlsDir, Duration t
             case "not_found", "session_ended", "rolled_back" -> " A task that meets this has lost its branches, and must restart from a checkpoint.";
             case "identity_mismatch" -> " The cluster at " + KeelstateOptions.ENDPOINTS.key()
                     + " was replaced. A task connects to the new one when it restarts, and needs its checkpoint's marks there.";
+            case "precondition_failed" -> " This is the cluster at " + KeelstateOptions.ENDPOINTS.key() + " (" + String.join(",", endpoints) + ").";
             case "too_large" -> "";
             case "conflict", "wrong_kind" -> " If the name is taken by other state, change " + KeelstateOptions.KEYSPACE.key()
                     + " or " + KeelstateOptions.APPLICATION.key() + ".";
