@@ -58,7 +58,7 @@ class NativeSnapshotTest {
 
     @ParameterizedTest
     @CsvSource({"hashmap,false,false,6,2,3", "hashmap,false,true,300,3,1", "rocksdb,false,false,6,3,2", "rocksdb,true,false,300,2,3",
-        "rocksdb,true,true,128,1,1"})
+        "rocksdb,true,true,128,1,1", "forst,true,false,6,2,3", "forst,true,true,300,3,2"})
     void restoresAtAnyParallelism(String from, boolean incremental, boolean savepoint, int maxParallelism, int before, int after) throws Exception {
         rig.maxParallelism = maxParallelism;
         rig.using(from).config.set(CheckpointingOptions.INCREMENTAL_CHECKPOINTS, incremental);

@@ -45,6 +45,7 @@ import org.apache.flink.runtime.state.StateBackendLoader;
 import org.apache.flink.runtime.state.VoidNamespace;
 import org.apache.flink.runtime.state.VoidNamespaceSerializer;
 import org.apache.flink.runtime.state.memory.MemCheckpointStreamFactory;
+import org.apache.flink.runtime.state.storage.JobManagerCheckpointStorage;
 import org.apache.flink.streaming.api.operators.StreamOperatorStateHandler;
 import org.apache.flink.streaming.api.operators.TimerHeapInternalTimer;
 import org.apache.flink.streaming.api.operators.TimerSerializer;
@@ -89,6 +90,7 @@ final class Rig implements AutoCloseable {
         ExecutionConfig execution = new ExecutionConfig();
         execution.setUseSnapshotCompression(compressed);
         MockEnvironment env = MockEnvironment.builder().setUserCodeClassLoader(classLoader).setExecutionConfig(execution).build();
+        env.setCheckpointStorageAccess(new JobManagerCheckpointStorage().createCheckpointStorage(env.getJobID())); // for ForSt
         environments.add(env);
         KeyGroupRange range = KeyGroupRangeAssignment.computeKeyGroupRangeForOperatorIndex(maxParallelism, parallelism, subtask);
         List<KeyedStateHandle> own = handles.stream().map(handle -> handle.getIntersection(range)).filter(Objects::nonNull).toList();
