@@ -136,7 +136,7 @@ func TestTermRace(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			t.Cleanup(func() { _ = tr.Close() })
+			t.Cleanup(func() { tr.CloseStreams(); _ = tr.Close() }) // Close leaves the pooled connections open
 			return tr
 		}
 		v, x := mk(), mk()
