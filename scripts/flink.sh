@@ -3,6 +3,7 @@
 # Run `make flink-jar flink-tools` first. Each process stays in the foreground.
 #
 #   flink.sh HOME init REST_PORT RPC_PORT ['KEY: VALUE'...]   writes HOME/lib and HOME/conf
+#   flink.sh HOME zookeeper PORT                              for a JobManager's high availability
 #   flink.sh HOME jobmanager
 #   flink.sh HOME taskmanager                                 with two slots
 #   flink.sh HOME flights ['FLINK RUN' OPTION...]             submits the job, from HOME/input to HOME/output
@@ -48,7 +49,6 @@ cluster.registration.error-delay: 500 ms
 heartbeat.interval: 500 ms
 pekko.ask.timeout: 1 min
 client.timeout: 3 min
-web.checkpoints.history: 10000
 web.refresh-interval: 100
 
 # Flink's start scripts derive these, and the JVM's limits below, from one total.
@@ -84,10 +84,18 @@ run() {
         -Djava.io.tmpdir="$home/tmp" -Dlog4j.configurationFile="$home/conf/log4j.properties" -cp "$home/lib/*" "$@"
 }
 
+zookeeper() {
+    mkdir -p "$home/zookeeper"
+    printf '%s\n' "dataDir=$home/zookeeper" clientPortAddress=127.0.0.1 "clientPort=${1:?name a port}" \
+        tickTime=1000 admin.enableServer=false >"$home/conf/zoo.cfg"
+    run org.apache.flink.runtime.zookeeper.FlinkZooKeeperQuorumPeer --zkConfigFile "$home/conf/zoo.cfg" --peerId 1
+}
+
 case $command in
 init) init "$@" ;;
+zookeeper) zookeeper "$@" ;;
 jobmanager) run org.apache.flink.runtime.entrypoint.StandaloneSessionClusterEntrypoint --configDir "$home/conf" ;;
 taskmanager) run org.apache.flink.runtime.taskexecutor.TaskManagerRunner --configDir "$home/conf" ;;
 flights) run org.apache.flink.client.cli.CliFrontend run --detached "$@" "$flights_jar" "$home/input" "$home/output" ;;
-*) echo "flink.sh: the commands are init, jobmanager, taskmanager and flights" >&2; exit 2 ;;
+*) echo "flink.sh: the commands are init, zookeeper, jobmanager, taskmanager and flights" >&2; exit 2 ;;
 esac

@@ -3,6 +3,7 @@ package crashtest
 import (
 	"archive/zip"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io/fs"
 	"path/filepath"
@@ -80,29 +81,48 @@ func TestFlinkCountsOnceThroughKillsAndSplits(t *testing.T) {
 		feed.goesOn("after a TaskManager was killed")
 		f.await("the shard is split", func() error { return splitsDone(c, i+1) })
 	}
+	marks := func() map[int]int { return marksByCheckpoint(t, ctl("mark list flink -o json")) }
+	completed, restored := f.checkpoints()
+	if len(completed) < 2 || len(restored) < len(taskManagers) {
+		t.Fatalf("checkpoints %v completed, and %v were restored", completed, restored)
+	}
+	f.await("the checkpoints so far have lost their marks", func() error { return released(completed, marks()) })
+
+	// The next JobManager knows the marks only from ZooKeeper, and the cluster only from its configuration.
+	f.jobManager.Kill()
+	f.start("jobmanager")
+	f.await("the next JobManager restores the job", func() error {
+		if _, restored := f.checkpoints(); len(restored) == 0 {
+			return errors.New("its log names no checkpoint")
+		}
+		return nil
+	})
+	feed.goesOn("after the JobManager was killed")
 	feed.finish()
 	f.cancel(job)
 	feed.judge()
 
-	f.await("of the completed checkpoints, only the retained one has marks", func() error {
-		completed, restores, err := f.checkpoints(job)
-		if err != nil {
-			return err
+	f.await("of the checkpoints that it knows, only the retained one has marks", func() error {
+		completed, restored := f.checkpoints()
+		if len(completed) < 2 || completed[0] > restored[0] {
+			return fmt.Errorf("checkpoints %v completed, and %v were restored", completed, restored)
 		}
-		if len(completed) < 2 || restores < len(taskManagers) {
-			return fmt.Errorf("there were %d checkpoints and %d restores", len(completed), restores)
+		retained, marks := slices.Max(completed), marks()
+		if marks[retained] != parallelism {
+			return fmt.Errorf("checkpoint %d is retained, and the numbers of marks are %v", retained, marks)
 		}
-		marks := marksByCheckpoint(t, ctl("mark list flink -o json"))
-		for _, id := range completed {
-			if retained := id == slices.Max(completed); retained && marks[id] != parallelism || !retained && marks[id] != 0 {
-				return fmt.Errorf("checkpoints %v completed, and the numbers of marks are %v", completed, marks)
-			}
-		}
-		t.Logf("%d checkpoints, %d restores; marks by checkpoint: %v", len(completed), restores, marks)
-		return nil
+		t.Logf("checkpoints %v, restored %v; marks by checkpoint: %v", completed, restored, marks)
+		return released(slices.DeleteFunc(completed, func(id int) bool { return id == retained }), marks)
 	})
 	c.healthy()
 	c.agree()
+}
+
+func released(checkpoints []int, marks map[int]int) error {
+	if slices.ContainsFunc(checkpoints, func(id int) bool { return marks[id] > 0 }) {
+		return fmt.Errorf("checkpoints %v should have no marks, and the numbers of marks are %v", checkpoints, marks)
+	}
+	return nil
 }
 
 func splitsDone(c *nodes, want int) error {

@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"testing"
 	"time"
 
@@ -16,25 +18,38 @@ import (
 
 const flinkScript = "../../scripts/flink.sh"
 
-// flink is a JobManager and its TaskManagers, as processes.
+// flink is ZooKeeper, a JobManager and its TaskManagers, as processes.
 type flink struct {
 	t          *testing.T
 	home, rest string
 	started    int
+	// The JobManager that started last.
+	jobManager    *procs.Process
+	jobManagerLog string
 }
 
-// startFlink starts the JobManager and does not wait for it. settings are lines of its config.yaml.
+// startFlink starts ZooKeeper and the JobManager, and does not wait for them. settings are lines of config.yaml.
 func startFlink(t *testing.T, settings ...string) *flink {
-	addrs, err := procs.FreeAddrs(2)
+	addrs, err := procs.FreeAddrs(3)
 	noError(t, err)
 	f := &flink{t: t, home: t.TempDir(), rest: addrs[0]}
-	args := []string{"init"}
+	var ports []string
 	for _, addr := range addrs {
 		_, port, err := net.SplitHostPort(addr)
 		noError(t, err)
-		args = append(args, port)
+		ports = append(ports, port)
 	}
-	f.run(append(args, settings...)...)
+	f.run(append([]string{
+		"init", ports[0], ports[1],
+		"high-availability.type: zookeeper",
+		"high-availability.storageDir: file://" + filepath.Join(f.home, "ha"),
+		"high-availability.zookeeper.quorum: " + addrs[2],
+		"high-availability.zookeeper.client.session-timeout: 10 s", // a killed JobManager leads so long
+		"high-availability.zookeeper.client.max-retry-attempts: 20",
+		"high-availability.zookeeper.client.retry-wait: 500 ms",
+		"high-availability.zookeeper.client.tolerate-suspended-connections: true",
+	}, settings...)...)
+	f.start("zookeeper", ports[2])
 	f.start("jobmanager")
 	return f
 }
@@ -48,11 +63,14 @@ func (f *flink) run(args ...string) string {
 	return string(out)
 }
 
-func (f *flink) start(role string) *procs.Process {
+func (f *flink) start(role string, args ...string) *procs.Process {
 	f.started++
 	log := filepath.Join(f.home, fmt.Sprint(role, f.started, ".log"))
-	p, err := procs.StartLogged(exec.Command(flinkScript, f.home, role), log)
+	p, err := procs.StartLogged(exec.Command(flinkScript, append([]string{f.home, role}, args...)...), log)
 	noError(f.t, err)
+	if role == "jobmanager" {
+		f.jobManager, f.jobManagerLog = p, log
+	}
 	f.t.Cleanup(func() {
 		p.Kill()
 		if f.t.Failed() {
@@ -115,20 +133,18 @@ func (f *flink) cancel(job string) {
 	})
 }
 
-// checkpoints returns the ids of the job's completed checkpoints, and how often it restored one.
-func (f *flink) checkpoints(job string) (completed []int, restores int, err error) {
-	var answer struct {
-		Counts  struct{ Restored int }
-		History []struct {
-			ID     int
-			Status string
+// checkpoints returns the ids of the checkpoints that the latest JobManager has completed or found in
+// ZooKeeper, and of those that it has restored. The REST API forgets them when the leader changes.
+func (f *flink) checkpoints() (completed, restored []int) {
+	log, err := os.ReadFile(f.jobManagerLog)
+	noError(f.t, err)
+	ids := func(pattern string) (ids []int) {
+		for _, match := range regexp.MustCompile(pattern).FindAllSubmatch(log, -1) {
+			id, err := strconv.Atoi(string(match[1]))
+			noError(f.t, err)
+			ids = append(ids, id)
 		}
+		return ids
 	}
-	err = f.call(http.MethodGet, job+"/checkpoints", &answer)
-	for _, c := range answer.History {
-		if c.Status == "COMPLETED" {
-			completed = append(completed, c.ID)
-		}
-	}
-	return completed, answer.Counts.Restored, err
+	return ids(`(?:Completed|Trying to retrieve) checkpoint (\d+)`), ids(`Restoring job \w+ from Checkpoint (\d+) `)
 }
