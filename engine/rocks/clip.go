@@ -4,10 +4,16 @@ package rocks
 import "C"
 
 import (
+	"errors"
+
 	"github.com/linxGnu/grocksdb"
 
 	"github.com/keelstate/keelstate/engine"
+	"github.com/keelstate/keelstate/internal/base"
 )
+
+// maxClipRepeats bounds the extra passes of a clip over one family.
+const maxClipRepeats = 16
 
 // clipFamily removes a family's keys outside [lo, hi). A nil hi means no end.
 func (s *Store) clipFamily(id engine.FamilyID, lo, hi []byte) error {
@@ -31,6 +37,16 @@ func (s *Store) clipFamily(id engine.FamilyID, lo, hi []byte) error {
 	}
 	for _, sides := range passes {
 		if err := s.deleteOutside(f, keep, sides); err != nil {
+			return err
+		}
+		if err := take(C.ks_clip_settle(s.c, f.ref, keep)); err != nil {
+			return err
+		}
+	}
+	// RocksDB's own compactions may have put such files where a pass had been. Nothing
+	// is written meanwhile, so they run out of work.
+	for range maxClipRepeats {
+		if err := take(C.ks_clip_check(s.c, f.ref, keep)); !errors.Is(err, base.ErrInternal) {
 			return err
 		}
 		if err := take(C.ks_clip_settle(s.c, f.ref, keep)); err != nil {

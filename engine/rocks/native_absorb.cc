@@ -102,9 +102,14 @@ class Clipping {
     std::set<uint64_t> tombstoned;
     Status st = Tombstoned(&tombstoned);
     if (!st.ok()) return FromRocks(st);
+    // By themselves: a compaction may hand them on to a file with another number.
+    if (!tombstoned.empty()) {
+      return MakeStatus(KS_INTERNAL, "clipping family " + std::to_string(family_.options.id) +
+                                         " left range tombstones in file " + std::to_string(*tombstoned.begin()));
+    }
     for (auto& level : Meta().levels) {
       for (auto& f : level.files) {
-        if (level.level > 0 && !Outside(f) && tombstoned.count(f.file_number) == 0) continue;
+        if (level.level > 0 && !Outside(f)) continue;
         return MakeStatus(KS_INTERNAL, "clipping family " + std::to_string(family_.options.id) + " left " +
                                            f.relative_filename + " on level " + std::to_string(level.level));
       }
