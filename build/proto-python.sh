@@ -10,7 +10,7 @@ if [ "${1:-}" = --check ]; then
     out=$(mktemp -d)
     trap 'rm -rf "$out"' EXIT
 fi
-for name in common cluster state nonkeyed; do
+for name in common cluster jobs state nonkeyed; do
     protoc -I api/proto --python_out="$out" --pyi_out="$out" "keelstate/v1/$name.proto"
 done
 diff -rq -x '__*' "$out/keelstate/v1" "$src/keelstate/v1" || { echo "proto: run make proto" >&2; exit 1; }

@@ -204,7 +204,7 @@ func (l *lane) sendLocked(pipe *writePipe, w *write, previous uint64, r *route) 
 		Shard: l.shard, Epoch: r.epoch, Incarnation: w.incarnation, Session: l.session.id,
 		Sequence: w.number, Previous: previous, Floor: l.floorLocked(w.number), BarrierSeen: c.barrier.Load(),
 		MetadataRevision: c.revision.Load(), Atomic: w.content.Atomic,
-		Preconditions: w.content.Preconditions, Mutations: w.content.Mutations,
+		Preconditions: w.content.Preconditions, Mutations: w.content.Mutations, Ownership: w.content.Ownership,
 	}
 	attempt, node, address := l.attempt, r.node, r.address
 	x := &writeX{req: req, size: w.size, done: func(res *keelstatepb.WriteResult, err error, sent bool) {
@@ -557,7 +557,7 @@ func final(e *Error, transport error) bool {
 	switch e.Code {
 	case base.ErrPrecondition.Reason, base.ErrInvalid.Reason, base.ErrTooLarge.Reason, base.ErrUndeclared.Reason,
 		base.ErrWrongKind.Reason, base.ErrOutOfRange.Reason, base.ErrConflict.Reason, base.ErrNotFound.Reason,
-		base.ErrUnsupported.Reason, base.ErrIncarnation.Reason, base.ErrSessionForgot.Reason:
+		base.ErrUnsupported.Reason, base.ErrIncarnation.Reason, base.ErrSessionForgot.Reason, base.ErrFenced.Reason, base.ErrPosition.Reason:
 		return true
 	}
 	return false

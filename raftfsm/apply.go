@@ -330,7 +330,7 @@ func isContent(err error) bool {
 	}
 	switch s {
 	case base.ErrPrecondition, base.ErrInvalid, base.ErrTooLarge, base.ErrUndeclared, base.ErrWrongKind,
-		base.ErrOutOfRange, base.ErrConflict, base.ErrNotFound, base.ErrUnsupported:
+		base.ErrOutOfRange, base.ErrConflict, base.ErrNotFound, base.ErrUnsupported, base.ErrFenced, base.ErrPosition:
 		return true
 	}
 	return false

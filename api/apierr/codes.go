@@ -42,8 +42,11 @@ var reasonCodes = map[base.Reason]codes.Code{
 	base.ErrConflict.Reason:     codes.AlreadyExists,
 	base.ErrNotFound.Reason:     codes.NotFound,
 	base.ErrUnsupported.Reason:  codes.Unimplemented,
+	base.ErrFenced.Reason:       codes.FailedPrecondition,
+	base.ErrPosition.Reason:     codes.FailedPrecondition,
 
-	base.ErrCompacted.Reason: codes.OutOfRange,
+	base.ErrCompacted.Reason:     codes.OutOfRange,
+	base.ErrCursorExpired.Reason: codes.OutOfRange,
 
 	base.ErrNotFounded.Reason:     codes.Unavailable,
 	base.ErrAlreadyFounded.Reason: codes.AlreadyExists,

@@ -615,6 +615,7 @@ type ListStatesRequest struct {
 	Keyspace string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"` // empty = all
 	// Also list branched states. Older clients fail on a kind that they do not know.
 	Branched      bool `protobuf:"varint,2,opt,name=branched,proto3" json:"branched,omitempty"`
+	JobsAndTimers bool `protobuf:"varint,3,opt,name=jobs_and_timers,json=jobsAndTimers,proto3" json:"jobs_and_timers,omitempty"` // likewise
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -659,6 +660,13 @@ func (x *ListStatesRequest) GetKeyspace() string {
 func (x *ListStatesRequest) GetBranched() bool {
 	if x != nil {
 		return x.Branched
+	}
+	return false
+}
+
+func (x *ListStatesRequest) GetJobsAndTimers() bool {
+	if x != nil {
+		return x.JobsAndTimers
 	}
 	return false
 }
@@ -994,10 +1002,11 @@ const file_keelstate_v1_cluster_proto_rawDesc = "" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\"/\n" +
 	"\x11DropStateResponse\x12\x1a\n" +
-	"\brevision\x18\x01 \x01(\x04R\brevision\"K\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\"s\n" +
 	"\x11ListStatesRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x1a\n" +
-	"\bbranched\x18\x02 \x01(\bR\bbranched\"o\n" +
+	"\bbranched\x18\x02 \x01(\bR\bbranched\x12&\n" +
+	"\x0fjobs_and_timers\x18\x03 \x01(\bR\rjobsAndTimers\"o\n" +
 	"\x12ListStatesResponse\x12=\n" +
 	"\fdeclarations\x18\x01 \x03(\v2\x19.keelstate.v1.DeclarationR\fdeclarations\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\"/\n" +

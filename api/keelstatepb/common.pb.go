@@ -86,6 +86,12 @@ const (
 	StateKind_STATE_KIND_AGGREGATING StateKind = 5
 	// Versions of an ordered map of bytes; see docs/branched-state.md. It needs cluster version 4.
 	StateKind_STATE_KIND_BRANCHED StateKind = 6
+	// The owner and position of each key group; see docs/ownership.md. Its value_type is bytes.
+	// It and the timers need cluster version 4.
+	StateKind_STATE_KIND_JOB StateKind = 7
+	// Sets of timers; see docs/timers.md. Their value_type is int64, and a scan gives the time.
+	StateKind_STATE_KIND_EVENT_TIMERS      StateKind = 8
+	StateKind_STATE_KIND_PROCESSING_TIMERS StateKind = 9
 )
 
 // Enum value maps for StateKind.
@@ -98,15 +104,21 @@ var (
 		4: "STATE_KIND_REDUCING",
 		5: "STATE_KIND_AGGREGATING",
 		6: "STATE_KIND_BRANCHED",
+		7: "STATE_KIND_JOB",
+		8: "STATE_KIND_EVENT_TIMERS",
+		9: "STATE_KIND_PROCESSING_TIMERS",
 	}
 	StateKind_value = map[string]int32{
-		"STATE_KIND_UNSPECIFIED": 0,
-		"STATE_KIND_VALUE":       1,
-		"STATE_KIND_LIST":        2,
-		"STATE_KIND_MAP":         3,
-		"STATE_KIND_REDUCING":    4,
-		"STATE_KIND_AGGREGATING": 5,
-		"STATE_KIND_BRANCHED":    6,
+		"STATE_KIND_UNSPECIFIED":       0,
+		"STATE_KIND_VALUE":             1,
+		"STATE_KIND_LIST":              2,
+		"STATE_KIND_MAP":               3,
+		"STATE_KIND_REDUCING":          4,
+		"STATE_KIND_AGGREGATING":       5,
+		"STATE_KIND_BRANCHED":          6,
+		"STATE_KIND_JOB":               7,
+		"STATE_KIND_EVENT_TIMERS":      8,
+		"STATE_KIND_PROCESSING_TIMERS": 9,
 	}
 )
 
@@ -436,7 +448,11 @@ type Declaration struct {
 	RemoveTtl  bool        `protobuf:"varint,12,opt,name=remove_ttl,json=removeTtl,proto3" json:"remove_ttl,omitempty"`   // requests only: switch the TTL off
 	// The fields of the values; see docs/formats/schema.md. In a request, empty keeps the
 	// state's schema. In a response it has every field that was ever declared.
-	Schema        string `protobuf:"bytes,13,opt,name=schema,proto3" json:"schema,omitempty"`
+	Schema string `protobuf:"bytes,13,opt,name=schema,proto3" json:"schema,omitempty"`
+	// In a request, it switches the change feed on or replaces its retention; absent keeps what
+	// the state has. It needs cluster version 4.
+	Feed          *Feed `protobuf:"bytes,14,opt,name=feed,proto3" json:"feed,omitempty"`
+	RemoveFeed    bool  `protobuf:"varint,15,opt,name=remove_feed,json=removeFeed,proto3" json:"remove_feed,omitempty"` // requests only: switch the feed off and delete its changes
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -562,6 +578,81 @@ func (x *Declaration) GetSchema() string {
 	return ""
 }
 
+func (x *Declaration) GetFeed() *Feed {
+	if x != nil {
+		return x.Feed
+	}
+	return nil
+}
+
+func (x *Declaration) GetRemoveFeed() bool {
+	if x != nil {
+		return x.RemoveFeed
+	}
+	return false
+}
+
+// Feed has the settings of a change feed; see docs/change-feed.md.
+type Feed struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Id             uint32                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`                                               // given by the cluster whenever the feed is switched on; ignored in requests
+	RetentionMs    uint64                 `protobuf:"varint,2,opt,name=retention_ms,json=retentionMs,proto3" json:"retention_ms,omitempty"`          // from 1 s to 100 years; 0 in requests means 24 h
+	RetentionBytes uint64                 `protobuf:"varint,3,opt,name=retention_bytes,json=retentionBytes,proto3" json:"retention_bytes,omitempty"` // over all shards, from 1 MiB; 0 in requests means 1 GiB
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *Feed) Reset() {
+	*x = Feed{}
+	mi := &file_keelstate_v1_common_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Feed) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Feed) ProtoMessage() {}
+
+func (x *Feed) ProtoReflect() protoreflect.Message {
+	mi := &file_keelstate_v1_common_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Feed.ProtoReflect.Descriptor instead.
+func (*Feed) Descriptor() ([]byte, []int) {
+	return file_keelstate_v1_common_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Feed) GetId() uint32 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *Feed) GetRetentionMs() uint64 {
+	if x != nil {
+		return x.RetentionMs
+	}
+	return 0
+}
+
+func (x *Feed) GetRetentionBytes() uint64 {
+	if x != nil {
+		return x.RetentionBytes
+	}
+	return 0
+}
+
 // TtlOptions are the settings of a TTL besides its length; see docs/ttl.md.
 type TtlOptions struct {
 	state               protoimpl.MessageState `protogen:"open.v1"`
@@ -580,7 +671,7 @@ type TtlOptions struct {
 
 func (x *TtlOptions) Reset() {
 	*x = TtlOptions{}
-	mi := &file_keelstate_v1_common_proto_msgTypes[4]
+	mi := &file_keelstate_v1_common_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -592,7 +683,7 @@ func (x *TtlOptions) String() string {
 func (*TtlOptions) ProtoMessage() {}
 
 func (x *TtlOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_common_proto_msgTypes[4]
+	mi := &file_keelstate_v1_common_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -605,7 +696,7 @@ func (x *TtlOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TtlOptions.ProtoReflect.Descriptor instead.
 func (*TtlOptions) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_common_proto_rawDescGZIP(), []int{4}
+	return file_keelstate_v1_common_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *TtlOptions) GetRefreshOnRead() bool {
@@ -702,7 +793,7 @@ const file_keelstate_v1_common_proto_rawDesc = "" +
 	"\abarrier\x18\x05 \x01(\x04R\abarrier\"'\n" +
 	"\x05Range\x12\x0e\n" +
 	"\x02lo\x18\x01 \x01(\rR\x02lo\x12\x0e\n" +
-	"\x02hi\x18\x02 \x01(\rR\x02hi\"\xa2\x03\n" +
+	"\x02hi\x18\x02 \x01(\rR\x02hi\"\xeb\x03\n" +
 	"\vDeclaration\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x1a\n" +
 	"\bkeyspace\x18\x02 \x01(\tR\bkeyspace\x12\x12\n" +
@@ -720,7 +811,14 @@ const file_keelstate_v1_common_proto_rawDesc = "" +
 	"ttlOptions\x12\x1d\n" +
 	"\n" +
 	"remove_ttl\x18\f \x01(\bR\tremoveTtl\x12\x16\n" +
-	"\x06schema\x18\r \x01(\tR\x06schema\"\x82\x03\n" +
+	"\x06schema\x18\r \x01(\tR\x06schema\x12&\n" +
+	"\x04feed\x18\x0e \x01(\v2\x12.keelstate.v1.FeedR\x04feed\x12\x1f\n" +
+	"\vremove_feed\x18\x0f \x01(\bR\n" +
+	"removeFeed\"b\n" +
+	"\x04Feed\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\rR\x02id\x12!\n" +
+	"\fretention_ms\x18\x02 \x01(\x04R\vretentionMs\x12'\n" +
+	"\x0fretention_bytes\x18\x03 \x01(\x04R\x0eretentionBytes\"\x82\x03\n" +
 	"\n" +
 	"TtlOptions\x12&\n" +
 	"\x0frefresh_on_read\x18\x01 \x01(\bR\rrefreshOnRead\x12%\n" +
@@ -737,7 +835,7 @@ const file_keelstate_v1_common_proto_rawDesc = "" +
 	"\x13OUTCOME_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13OUTCOME_NOT_APPLIED\x10\x01\x12\x13\n" +
 	"\x0fOUTCOME_APPLIED\x10\x02\x12\x13\n" +
-	"\x0fOUTCOME_UNKNOWN\x10\x03*\xb4\x01\n" +
+	"\x0fOUTCOME_UNKNOWN\x10\x03*\x87\x02\n" +
 	"\tStateKind\x12\x1a\n" +
 	"\x16STATE_KIND_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10STATE_KIND_VALUE\x10\x01\x12\x13\n" +
@@ -745,7 +843,10 @@ const file_keelstate_v1_common_proto_rawDesc = "" +
 	"\x0eSTATE_KIND_MAP\x10\x03\x12\x17\n" +
 	"\x13STATE_KIND_REDUCING\x10\x04\x12\x1a\n" +
 	"\x16STATE_KIND_AGGREGATING\x10\x05\x12\x17\n" +
-	"\x13STATE_KIND_BRANCHED\x10\x06B<Z:github.com/keelstate/keelstate/api/keelstatepb;keelstatepbb\x06proto3"
+	"\x13STATE_KIND_BRANCHED\x10\x06\x12\x12\n" +
+	"\x0eSTATE_KIND_JOB\x10\a\x12\x1b\n" +
+	"\x17STATE_KIND_EVENT_TIMERS\x10\b\x12 \n" +
+	"\x1cSTATE_KIND_PROCESSING_TIMERS\x10\tB<Z:github.com/keelstate/keelstate/api/keelstatepb;keelstatepbb\x06proto3"
 
 var (
 	file_keelstate_v1_common_proto_rawDescOnce sync.Once
@@ -760,7 +861,7 @@ func file_keelstate_v1_common_proto_rawDescGZIP() []byte {
 }
 
 var file_keelstate_v1_common_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_keelstate_v1_common_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_keelstate_v1_common_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_keelstate_v1_common_proto_goTypes = []any{
 	(Outcome)(0),        // 0: keelstate.v1.Outcome
 	(StateKind)(0),      // 1: keelstate.v1.StateKind
@@ -768,17 +869,19 @@ var file_keelstate_v1_common_proto_goTypes = []any{
 	(*Token)(nil),       // 3: keelstate.v1.Token
 	(*Range)(nil),       // 4: keelstate.v1.Range
 	(*Declaration)(nil), // 5: keelstate.v1.Declaration
-	(*TtlOptions)(nil),  // 6: keelstate.v1.TtlOptions
+	(*Feed)(nil),        // 6: keelstate.v1.Feed
+	(*TtlOptions)(nil),  // 7: keelstate.v1.TtlOptions
 }
 var file_keelstate_v1_common_proto_depIdxs = []int32{
 	0, // 0: keelstate.v1.ErrorDetail.outcome:type_name -> keelstate.v1.Outcome
 	1, // 1: keelstate.v1.Declaration.kind:type_name -> keelstate.v1.StateKind
-	6, // 2: keelstate.v1.Declaration.ttl_options:type_name -> keelstate.v1.TtlOptions
-	3, // [3:3] is the sub-list for method output_type
-	3, // [3:3] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	7, // 2: keelstate.v1.Declaration.ttl_options:type_name -> keelstate.v1.TtlOptions
+	6, // 3: keelstate.v1.Declaration.feed:type_name -> keelstate.v1.Feed
+	4, // [4:4] is the sub-list for method output_type
+	4, // [4:4] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_keelstate_v1_common_proto_init() }
@@ -792,7 +895,7 @@ func file_keelstate_v1_common_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_keelstate_v1_common_proto_rawDesc), len(file_keelstate_v1_common_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   5,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -44,7 +44,7 @@ const (
 	MutationOp_MUTATION_OP_MERGE_ACCUMULATOR MutationOp = 11
 	// MUTATION_OP_JOIN whose retractions may set must_match. It needs cluster version 4.
 	MutationOp_MUTATION_OP_JOIN_CHECKED MutationOp = 12
-	// The rest is for branched state, where key and namespace name a partition.
+	// The next five are for branched state, where key and namespace name a partition.
 	// Creates a branch of the request's session, from a mark or empty.
 	MutationOp_MUTATION_OP_BRANCH_OPEN MutationOp = 13
 	// Puts the entries on a branch in order. A null entry deletes its key.
@@ -54,6 +54,24 @@ const (
 	// These two succeed if the mark or branch is already gone.
 	MutationOp_MUTATION_OP_BRANCH_RELEASE MutationOp = 16
 	MutationOp_MUTATION_OP_BRANCH_CLOSE   MutationOp = 17
+	// The rest needs cluster version 4.
+	MutationOp_MUTATION_OP_MAP_REMOVE_RANGE MutationOp = 18
+	// These two count the elements that have not expired. A shorter list is no error.
+	MutationOp_MUTATION_OP_LIST_DROP_FIRST MutationOp = 19
+	MutationOp_MUTATION_OP_LIST_KEEP_LAST  MutationOp = 20
+	// A key and namespace have at most one timer per time_ms.
+	MutationOp_MUTATION_OP_TIMER_SET    MutationOp = 21
+	MutationOp_MUTATION_OP_TIMER_DELETE MutationOp = 22
+	// Deletes the timer. If it is absent, has another version or, in processing time, is not
+	// due, the request is refused with precondition_failed.
+	MutationOp_MUTATION_OP_TIMER_CONSUME MutationOp = 23
+	// Makes the request's ownership the owner of key_group, at step 0, if its token is higher
+	// than the stored one. Repeating it changes nothing. With a step, the worker must be the
+	// owner already, and moves to that step. value is a label of up to 256 bytes of text.
+	// The request has no other operations and no positions.
+	MutationOp_MUTATION_OP_ACQUIRE MutationOp = 24
+	// Writes nothing, so that key_group gets the request's position.
+	MutationOp_MUTATION_OP_ADVANCE MutationOp = 25
 )
 
 // Enum value maps for MutationOp.
@@ -77,6 +95,14 @@ var (
 		15: "MUTATION_OP_BRANCH_MARK",
 		16: "MUTATION_OP_BRANCH_RELEASE",
 		17: "MUTATION_OP_BRANCH_CLOSE",
+		18: "MUTATION_OP_MAP_REMOVE_RANGE",
+		19: "MUTATION_OP_LIST_DROP_FIRST",
+		20: "MUTATION_OP_LIST_KEEP_LAST",
+		21: "MUTATION_OP_TIMER_SET",
+		22: "MUTATION_OP_TIMER_DELETE",
+		23: "MUTATION_OP_TIMER_CONSUME",
+		24: "MUTATION_OP_ACQUIRE",
+		25: "MUTATION_OP_ADVANCE",
 	}
 	MutationOp_value = map[string]int32{
 		"MUTATION_OP_UNSPECIFIED":       0,
@@ -97,6 +123,14 @@ var (
 		"MUTATION_OP_BRANCH_MARK":       15,
 		"MUTATION_OP_BRANCH_RELEASE":    16,
 		"MUTATION_OP_BRANCH_CLOSE":      17,
+		"MUTATION_OP_MAP_REMOVE_RANGE":  18,
+		"MUTATION_OP_LIST_DROP_FIRST":   19,
+		"MUTATION_OP_LIST_KEEP_LAST":    20,
+		"MUTATION_OP_TIMER_SET":         21,
+		"MUTATION_OP_TIMER_DELETE":      22,
+		"MUTATION_OP_TIMER_CONSUME":     23,
+		"MUTATION_OP_ACQUIRE":           24,
+		"MUTATION_OP_ADVANCE":           25,
 	}
 )
 
@@ -200,19 +234,37 @@ const (
 	// A page of entries in the byte order of their keys. Unless next is empty, pass it as
 	// branch.start to continue; such a page may have no entries.
 	QueryKind_QUERY_KIND_BRANCH_RANGE QueryKind = 7
+	// The rest needs cluster version 4.
+	// PAGE with key_range, for a map, and reverse.
+	QueryKind_QUERY_KIND_RANGE QueryKind = 8
+	// The next four have key_groups in place of a key. They go to the shard of the first one,
+	// and Answer.key_groups says which of them the answer covers. Ask again for the others.
+	// What a state of kind JOB has stored.
+	QueryKind_QUERY_KIND_OWNERS QueryKind = 9
+	// Up to limit timers that are due, in time order. Key groups share the limit.
+	QueryKind_QUERY_KIND_DUE_TIMERS QueryKind = 10
+	// A page of a state's change feed. It may exceed limit and page_bytes by one request.
+	QueryKind_QUERY_KIND_CHANGES QueryKind = 11
+	// The shard's watermark of a state with a TTL in event time, in Answer.event_time_ms.
+	QueryKind_QUERY_KIND_WATERMARK QueryKind = 12
 )
 
 // Enum value maps for QueryKind.
 var (
 	QueryKind_name = map[int32]string{
-		0: "QUERY_KIND_UNSPECIFIED",
-		1: "QUERY_KIND_GET",
-		2: "QUERY_KIND_CONTAINS",
-		3: "QUERY_KIND_IS_EMPTY",
-		4: "QUERY_KIND_PAGE",
-		5: "QUERY_KIND_ACCUMULATOR",
-		6: "QUERY_KIND_BRANCH_GET",
-		7: "QUERY_KIND_BRANCH_RANGE",
+		0:  "QUERY_KIND_UNSPECIFIED",
+		1:  "QUERY_KIND_GET",
+		2:  "QUERY_KIND_CONTAINS",
+		3:  "QUERY_KIND_IS_EMPTY",
+		4:  "QUERY_KIND_PAGE",
+		5:  "QUERY_KIND_ACCUMULATOR",
+		6:  "QUERY_KIND_BRANCH_GET",
+		7:  "QUERY_KIND_BRANCH_RANGE",
+		8:  "QUERY_KIND_RANGE",
+		9:  "QUERY_KIND_OWNERS",
+		10: "QUERY_KIND_DUE_TIMERS",
+		11: "QUERY_KIND_CHANGES",
+		12: "QUERY_KIND_WATERMARK",
 	}
 	QueryKind_value = map[string]int32{
 		"QUERY_KIND_UNSPECIFIED":  0,
@@ -223,6 +275,11 @@ var (
 		"QUERY_KIND_ACCUMULATOR":  5,
 		"QUERY_KIND_BRANCH_GET":   6,
 		"QUERY_KIND_BRANCH_RANGE": 7,
+		"QUERY_KIND_RANGE":        8,
+		"QUERY_KIND_OWNERS":       9,
+		"QUERY_KIND_DUE_TIMERS":   10,
+		"QUERY_KIND_CHANGES":      11,
+		"QUERY_KIND_WATERMARK":    12,
 	}
 )
 
@@ -342,6 +399,69 @@ func (x *Namespace) GetValue() []byte {
 	return nil
 }
 
+// KeyRange selects the user keys of a map that meet all of its fields. They are compared with
+// the encoded user keys as bytes, which is the order of their type. To exclude lower or to
+// include upper, append a zero byte to it. A lower above upper is refused.
+type KeyRange struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Lower         []byte                 `protobuf:"bytes,1,opt,name=lower,proto3" json:"lower,omitempty"`       // inclusive
+	Upper         []byte                 `protobuf:"bytes,2,opt,name=upper,proto3,oneof" json:"upper,omitempty"` // exclusive
+	Prefix        []byte                 `protobuf:"bytes,3,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeyRange) Reset() {
+	*x = KeyRange{}
+	mi := &file_keelstate_v1_state_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyRange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyRange) ProtoMessage() {}
+
+func (x *KeyRange) ProtoReflect() protoreflect.Message {
+	mi := &file_keelstate_v1_state_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyRange.ProtoReflect.Descriptor instead.
+func (*KeyRange) Descriptor() ([]byte, []int) {
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *KeyRange) GetLower() []byte {
+	if x != nil {
+		return x.Lower
+	}
+	return nil
+}
+
+func (x *KeyRange) GetUpper() []byte {
+	if x != nil {
+		return x.Upper
+	}
+	return nil
+}
+
+func (x *KeyRange) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
 // BranchCall has the arguments of the operations on branched state. Clients choose the ids:
 // 1 to 128 printable ASCII characters without spaces, never used twice in a partition.
 type BranchCall struct {
@@ -356,7 +476,7 @@ type BranchCall struct {
 
 func (x *BranchCall) Reset() {
 	*x = BranchCall{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[1]
+	mi := &file_keelstate_v1_state_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -368,7 +488,7 @@ func (x *BranchCall) String() string {
 func (*BranchCall) ProtoMessage() {}
 
 func (x *BranchCall) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[1]
+	mi := &file_keelstate_v1_state_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -381,7 +501,7 @@ func (x *BranchCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BranchCall.ProtoReflect.Descriptor instead.
 func (*BranchCall) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{1}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *BranchCall) GetBranch() string {
@@ -426,7 +546,7 @@ type BranchQuery struct {
 
 func (x *BranchQuery) Reset() {
 	*x = BranchQuery{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[2]
+	mi := &file_keelstate_v1_state_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -438,7 +558,7 @@ func (x *BranchQuery) String() string {
 func (*BranchQuery) ProtoMessage() {}
 
 func (x *BranchQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[2]
+	mi := &file_keelstate_v1_state_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -451,7 +571,7 @@ func (x *BranchQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BranchQuery.ProtoReflect.Descriptor instead.
 func (*BranchQuery) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{2}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *BranchQuery) GetBranch() string {
@@ -505,7 +625,7 @@ type Holder struct {
 
 func (x *Holder) Reset() {
 	*x = Holder{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[3]
+	mi := &file_keelstate_v1_state_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -517,7 +637,7 @@ func (x *Holder) String() string {
 func (*Holder) ProtoMessage() {}
 
 func (x *Holder) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[3]
+	mi := &file_keelstate_v1_state_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -530,7 +650,7 @@ func (x *Holder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Holder.ProtoReflect.Descriptor instead.
 func (*Holder) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{3}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Holder) GetId() string {
@@ -598,7 +718,7 @@ type JoinRecord struct {
 
 func (x *JoinRecord) Reset() {
 	*x = JoinRecord{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[4]
+	mi := &file_keelstate_v1_state_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -610,7 +730,7 @@ func (x *JoinRecord) String() string {
 func (*JoinRecord) ProtoMessage() {}
 
 func (x *JoinRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[4]
+	mi := &file_keelstate_v1_state_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -623,7 +743,7 @@ func (x *JoinRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRecord.ProtoReflect.Descriptor instead.
 func (*JoinRecord) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{4}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *JoinRecord) GetValue() []byte {
@@ -678,7 +798,7 @@ type JoinPage struct {
 
 func (x *JoinPage) Reset() {
 	*x = JoinPage{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[5]
+	mi := &file_keelstate_v1_state_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -690,7 +810,7 @@ func (x *JoinPage) String() string {
 func (*JoinPage) ProtoMessage() {}
 
 func (x *JoinPage) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[5]
+	mi := &file_keelstate_v1_state_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -703,7 +823,7 @@ func (x *JoinPage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinPage.ProtoReflect.Descriptor instead.
 func (*JoinPage) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{5}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *JoinPage) GetRows() []*JoinRow {
@@ -731,7 +851,7 @@ type JoinRow struct {
 
 func (x *JoinRow) Reset() {
 	*x = JoinRow{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[6]
+	mi := &file_keelstate_v1_state_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -743,7 +863,7 @@ func (x *JoinRow) String() string {
 func (*JoinRow) ProtoMessage() {}
 
 func (x *JoinRow) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[6]
+	mi := &file_keelstate_v1_state_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -756,7 +876,7 @@ func (x *JoinRow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRow.ProtoReflect.Descriptor instead.
 func (*JoinRow) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{6}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *JoinRow) GetLeft() []byte {
@@ -792,7 +912,7 @@ type MapEntry struct {
 
 func (x *MapEntry) Reset() {
 	*x = MapEntry{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[7]
+	mi := &file_keelstate_v1_state_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -804,7 +924,7 @@ func (x *MapEntry) String() string {
 func (*MapEntry) ProtoMessage() {}
 
 func (x *MapEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[7]
+	mi := &file_keelstate_v1_state_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -817,7 +937,7 @@ func (x *MapEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapEntry.ProtoReflect.Descriptor instead.
 func (*MapEntry) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{7}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *MapEntry) GetUserKey() []byte {
@@ -863,13 +983,20 @@ type Mutation struct {
 	EventTimeMs   *uint64                `protobuf:"varint,11,opt,name=event_time_ms,json=eventTimeMs,proto3,oneof" json:"event_time_ms,omitempty"`   // since 1970; used by states with a TTL in event time
 	Records       []*JoinRecord          `protobuf:"bytes,12,rep,name=records,proto3" json:"records,omitempty"`                                       // JOIN
 	Branch        *BranchCall            `protobuf:"bytes,13,opt,name=branch,proto3" json:"branch,omitempty"`
+	Follows       uint64                 `protobuf:"varint,14,opt,name=follows,proto3" json:"follows,omitempty"`                         // with ownership: the step that the key group must be at
+	Position      uint32                 `protobuf:"varint,15,opt,name=position,proto3" json:"position,omitempty"`                       // with ownership: an index in its positions; a group's last one counts
+	KeyGroup      *uint32                `protobuf:"varint,16,opt,name=key_group,json=keyGroup,proto3,oneof" json:"key_group,omitempty"` // ACQUIRE and ADVANCE, in place of key
+	KeyRange      *KeyRange              `protobuf:"bytes,17,opt,name=key_range,json=keyRange,proto3" json:"key_range,omitempty"`        // MAP_REMOVE_RANGE
+	Count         uint32                 `protobuf:"varint,18,opt,name=count,proto3" json:"count,omitempty"`                             // LIST_DROP_FIRST and LIST_KEEP_LAST, at most 100,000
+	TimeMs        *uint64                `protobuf:"varint,19,opt,name=time_ms,json=timeMs,proto3,oneof" json:"time_ms,omitempty"`       // TIMER_*
+	Version       uint64                 `protobuf:"varint,20,opt,name=version,proto3" json:"version,omitempty"`                         // TIMER_CONSUME; 0 = any
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Mutation) Reset() {
 	*x = Mutation{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[8]
+	mi := &file_keelstate_v1_state_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -881,7 +1008,7 @@ func (x *Mutation) String() string {
 func (*Mutation) ProtoMessage() {}
 
 func (x *Mutation) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[8]
+	mi := &file_keelstate_v1_state_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -894,7 +1021,7 @@ func (x *Mutation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mutation.ProtoReflect.Descriptor instead.
 func (*Mutation) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{8}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Mutation) GetOrdinal() uint32 {
@@ -988,6 +1115,55 @@ func (x *Mutation) GetBranch() *BranchCall {
 	return nil
 }
 
+func (x *Mutation) GetFollows() uint64 {
+	if x != nil {
+		return x.Follows
+	}
+	return 0
+}
+
+func (x *Mutation) GetPosition() uint32 {
+	if x != nil {
+		return x.Position
+	}
+	return 0
+}
+
+func (x *Mutation) GetKeyGroup() uint32 {
+	if x != nil && x.KeyGroup != nil {
+		return *x.KeyGroup
+	}
+	return 0
+}
+
+func (x *Mutation) GetKeyRange() *KeyRange {
+	if x != nil {
+		return x.KeyRange
+	}
+	return nil
+}
+
+func (x *Mutation) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *Mutation) GetTimeMs() uint64 {
+	if x != nil && x.TimeMs != nil {
+		return *x.TimeMs
+	}
+	return 0
+}
+
+func (x *Mutation) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
 // NamespaceRef is a namespace in a list: absent = the void namespace.
 type NamespaceRef struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -998,7 +1174,7 @@ type NamespaceRef struct {
 
 func (x *NamespaceRef) Reset() {
 	*x = NamespaceRef{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[9]
+	mi := &file_keelstate_v1_state_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1010,7 +1186,7 @@ func (x *NamespaceRef) String() string {
 func (*NamespaceRef) ProtoMessage() {}
 
 func (x *NamespaceRef) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[9]
+	mi := &file_keelstate_v1_state_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1023,7 +1199,7 @@ func (x *NamespaceRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespaceRef.ProtoReflect.Descriptor instead.
 func (*NamespaceRef) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{9}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *NamespaceRef) GetNamespace() *Namespace {
@@ -1049,7 +1225,7 @@ type Precondition struct {
 
 func (x *Precondition) Reset() {
 	*x = Precondition{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[10]
+	mi := &file_keelstate_v1_state_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1061,7 +1237,7 @@ func (x *Precondition) String() string {
 func (*Precondition) ProtoMessage() {}
 
 func (x *Precondition) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[10]
+	mi := &file_keelstate_v1_state_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1074,7 +1250,7 @@ func (x *Precondition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Precondition.ProtoReflect.Descriptor instead.
 func (*Precondition) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{10}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Precondition) GetState() uint32 {
@@ -1157,14 +1333,15 @@ type WriteRequest struct {
 	// See docs/writing-a-client.md.
 	Route bool `protobuf:"varint,14,opt,name=route,proto3" json:"route,omitempty"`
 	// In a routed write, incarnation 0 means the current one, unless this is set.
-	ExactIncarnation bool `protobuf:"varint,15,opt,name=exact_incarnation,json=exactIncarnation,proto3" json:"exact_incarnation,omitempty"`
+	ExactIncarnation bool       `protobuf:"varint,15,opt,name=exact_incarnation,json=exactIncarnation,proto3" json:"exact_incarnation,omitempty"`
+	Ownership        *Ownership `protobuf:"bytes,16,opt,name=ownership,proto3" json:"ownership,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
 
 func (x *WriteRequest) Reset() {
 	*x = WriteRequest{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[11]
+	mi := &file_keelstate_v1_state_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1176,7 +1353,7 @@ func (x *WriteRequest) String() string {
 func (*WriteRequest) ProtoMessage() {}
 
 func (x *WriteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[11]
+	mi := &file_keelstate_v1_state_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1189,7 +1366,7 @@ func (x *WriteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteRequest.ProtoReflect.Descriptor instead.
 func (*WriteRequest) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{11}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *WriteRequest) GetTag() uint64 {
@@ -1297,6 +1474,13 @@ func (x *WriteRequest) GetExactIncarnation() bool {
 	return false
 }
 
+func (x *WriteRequest) GetOwnership() *Ownership {
+	if x != nil {
+		return x.Ownership
+	}
+	return nil
+}
+
 type WriteResult struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tag           uint64                 `protobuf:"varint,1,opt,name=tag,proto3" json:"tag,omitempty"`
@@ -1309,7 +1493,7 @@ type WriteResult struct {
 
 func (x *WriteResult) Reset() {
 	*x = WriteResult{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[12]
+	mi := &file_keelstate_v1_state_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1321,7 +1505,7 @@ func (x *WriteResult) String() string {
 func (*WriteResult) ProtoMessage() {}
 
 func (x *WriteResult) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[12]
+	mi := &file_keelstate_v1_state_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1334,7 +1518,7 @@ func (x *WriteResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteResult.ProtoReflect.Descriptor instead.
 func (*WriteResult) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{12}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *WriteResult) GetTag() uint64 {
@@ -1374,7 +1558,7 @@ type WriteBatch struct {
 
 func (x *WriteBatch) Reset() {
 	*x = WriteBatch{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[13]
+	mi := &file_keelstate_v1_state_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1386,7 +1570,7 @@ func (x *WriteBatch) String() string {
 func (*WriteBatch) ProtoMessage() {}
 
 func (x *WriteBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[13]
+	mi := &file_keelstate_v1_state_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1399,7 +1583,7 @@ func (x *WriteBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteBatch.ProtoReflect.Descriptor instead.
 func (*WriteBatch) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{13}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *WriteBatch) GetRequests() []*WriteRequest {
@@ -1418,7 +1602,7 @@ type WriteResults struct {
 
 func (x *WriteResults) Reset() {
 	*x = WriteResults{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[14]
+	mi := &file_keelstate_v1_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1430,7 +1614,7 @@ func (x *WriteResults) String() string {
 func (*WriteResults) ProtoMessage() {}
 
 func (x *WriteResults) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[14]
+	mi := &file_keelstate_v1_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1443,7 +1627,7 @@ func (x *WriteResults) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteResults.ProtoReflect.Descriptor instead.
 func (*WriteResults) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{14}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *WriteResults) GetResults() []*WriteResult {
@@ -1465,13 +1649,19 @@ type Query struct {
 	PageBytes     uint32                 `protobuf:"varint,8,opt,name=page_bytes,json=pageBytes,proto3" json:"page_bytes,omitempty"`
 	KeysOnly      bool                   `protobuf:"varint,9,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
 	Branch        *BranchQuery           `protobuf:"bytes,10,opt,name=branch,proto3" json:"branch,omitempty"`
+	KeyRange      *KeyRange              `protobuf:"bytes,11,opt,name=key_range,json=keyRange,proto3" json:"key_range,omitempty"`
+	Reverse       bool                   `protobuf:"varint,12,opt,name=reverse,proto3" json:"reverse,omitempty"`
+	KeyGroups     *Range                 `protobuf:"bytes,13,opt,name=key_groups,json=keyGroups,proto3" json:"key_groups,omitempty"`
+	WatermarkMs   *uint64                `protobuf:"varint,14,opt,name=watermark_ms,json=watermarkMs,proto3,oneof" json:"watermark_ms,omitempty"` // DUE_TIMERS in event time: those at or before it are due
+	FeedStart     FeedStart              `protobuf:"varint,15,opt,name=feed_start,json=feedStart,proto3,enum=keelstate.v1.FeedStart" json:"feed_start,omitempty"`
+	FeedPosition  *FeedPosition          `protobuf:"bytes,16,opt,name=feed_position,json=feedPosition,proto3" json:"feed_position,omitempty"` // its runs cover key_groups
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Query) Reset() {
 	*x = Query{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[15]
+	mi := &file_keelstate_v1_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1483,7 +1673,7 @@ func (x *Query) String() string {
 func (*Query) ProtoMessage() {}
 
 func (x *Query) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[15]
+	mi := &file_keelstate_v1_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1496,7 +1686,7 @@ func (x *Query) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Query.ProtoReflect.Descriptor instead.
 func (*Query) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{15}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Query) GetState() uint32 {
@@ -1569,6 +1759,48 @@ func (x *Query) GetBranch() *BranchQuery {
 	return nil
 }
 
+func (x *Query) GetKeyRange() *KeyRange {
+	if x != nil {
+		return x.KeyRange
+	}
+	return nil
+}
+
+func (x *Query) GetReverse() bool {
+	if x != nil {
+		return x.Reverse
+	}
+	return false
+}
+
+func (x *Query) GetKeyGroups() *Range {
+	if x != nil {
+		return x.KeyGroups
+	}
+	return nil
+}
+
+func (x *Query) GetWatermarkMs() uint64 {
+	if x != nil && x.WatermarkMs != nil {
+		return *x.WatermarkMs
+	}
+	return 0
+}
+
+func (x *Query) GetFeedStart() FeedStart {
+	if x != nil {
+		return x.FeedStart
+	}
+	return FeedStart_FEED_START_POSITION
+}
+
+func (x *Query) GetFeedPosition() *FeedPosition {
+	if x != nil {
+		return x.FeedPosition
+	}
+	return nil
+}
+
 type Answer struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Found    bool                   `protobuf:"varint,1,opt,name=found,proto3" json:"found,omitempty"`
@@ -1581,14 +1813,20 @@ type Answer struct {
 	Error    *ErrorDetail           `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"` // of this query alone
 	// ACCUMULATOR with a TTL in event time. A client that merges accumulators needs it
 	// so that it does not shorten their life.
-	EventTimeMs   *uint64 `protobuf:"varint,9,opt,name=event_time_ms,json=eventTimeMs,proto3,oneof" json:"event_time_ms,omitempty"`
+	EventTimeMs   *uint64       `protobuf:"varint,9,opt,name=event_time_ms,json=eventTimeMs,proto3,oneof" json:"event_time_ms,omitempty"`
+	KeyGroups     *Range        `protobuf:"bytes,10,opt,name=key_groups,json=keyGroups,proto3" json:"key_groups,omitempty"`
+	Owners        []*GroupOwner `protobuf:"bytes,11,rep,name=owners,proto3" json:"owners,omitempty"`
+	Timers        []*Timer      `protobuf:"bytes,12,rep,name=timers,proto3" json:"timers,omitempty"`
+	Changes       []*Change     `protobuf:"bytes,13,rep,name=changes,proto3" json:"changes,omitempty"`
+	FeedPosition  *FeedPosition `protobuf:"bytes,14,opt,name=feed_position,json=feedPosition,proto3" json:"feed_position,omitempty"` // after the changes, for key_groups
+	More          bool          `protobuf:"varint,15,opt,name=more,proto3" json:"more,omitempty"`                                    // DUE_TIMERS and CHANGES: the page did not hold everything
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Answer) Reset() {
 	*x = Answer{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[16]
+	mi := &file_keelstate_v1_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1600,7 +1838,7 @@ func (x *Answer) String() string {
 func (*Answer) ProtoMessage() {}
 
 func (x *Answer) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[16]
+	mi := &file_keelstate_v1_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1613,7 +1851,7 @@ func (x *Answer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Answer.ProtoReflect.Descriptor instead.
 func (*Answer) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{16}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Answer) GetFound() bool {
@@ -1679,6 +1917,48 @@ func (x *Answer) GetEventTimeMs() uint64 {
 	return 0
 }
 
+func (x *Answer) GetKeyGroups() *Range {
+	if x != nil {
+		return x.KeyGroups
+	}
+	return nil
+}
+
+func (x *Answer) GetOwners() []*GroupOwner {
+	if x != nil {
+		return x.Owners
+	}
+	return nil
+}
+
+func (x *Answer) GetTimers() []*Timer {
+	if x != nil {
+		return x.Timers
+	}
+	return nil
+}
+
+func (x *Answer) GetChanges() []*Change {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+func (x *Answer) GetFeedPosition() *FeedPosition {
+	if x != nil {
+		return x.FeedPosition
+	}
+	return nil
+}
+
+func (x *Answer) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
 type ReadRequest struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Tag              uint64                 `protobuf:"varint,1,opt,name=tag,proto3" json:"tag,omitempty"`
@@ -1690,14 +1970,17 @@ type ReadRequest struct {
 	Queries          []*Query               `protobuf:"bytes,6,rep,name=queries,proto3" json:"queries,omitempty"`
 	Replica          *ReplicaRead           `protobuf:"bytes,8,opt,name=replica,proto3" json:"replica,omitempty"`
 	// As in WriteRequest, but with any keys. Each shard is read at its own instant.
-	Route         bool `protobuf:"varint,9,opt,name=route,proto3" json:"route,omitempty"`
+	Route bool `protobuf:"varint,9,opt,name=route,proto3" json:"route,omitempty"`
+	// For State/Read with one query, DUE_TIMERS or CHANGES: wait up to so long, at most 10 s,
+	// until the answer has something. It may come back empty earlier.
+	WaitMs        uint32 `protobuf:"varint,10,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[17]
+	mi := &file_keelstate_v1_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1709,7 +1992,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[17]
+	mi := &file_keelstate_v1_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1722,7 +2005,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{17}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ReadRequest) GetTag() uint64 {
@@ -1788,6 +2071,13 @@ func (x *ReadRequest) GetRoute() bool {
 	return false
 }
 
+func (x *ReadRequest) GetWaitMs() uint32 {
+	if x != nil {
+		return x.WaitMs
+	}
+	return 0
+}
+
 // ReplicaRead lets any replica answer; without a bound, linearizably. One that cannot
 // answers not_leader, and so do the followers of older builds.
 type ReplicaRead struct {
@@ -1803,7 +2093,7 @@ type ReplicaRead struct {
 
 func (x *ReplicaRead) Reset() {
 	*x = ReplicaRead{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[18]
+	mi := &file_keelstate_v1_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1815,7 +2105,7 @@ func (x *ReplicaRead) String() string {
 func (*ReplicaRead) ProtoMessage() {}
 
 func (x *ReplicaRead) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[18]
+	mi := &file_keelstate_v1_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1828,7 +2118,7 @@ func (x *ReplicaRead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaRead.ProtoReflect.Descriptor instead.
 func (*ReplicaRead) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{18}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ReplicaRead) GetBound() isReplicaRead_Bound {
@@ -1886,7 +2176,7 @@ type ReadResult struct {
 
 func (x *ReadResult) Reset() {
 	*x = ReadResult{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[19]
+	mi := &file_keelstate_v1_state_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1898,7 +2188,7 @@ func (x *ReadResult) String() string {
 func (*ReadResult) ProtoMessage() {}
 
 func (x *ReadResult) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[19]
+	mi := &file_keelstate_v1_state_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1911,7 +2201,7 @@ func (x *ReadResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResult.ProtoReflect.Descriptor instead.
 func (*ReadResult) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{19}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ReadResult) GetTag() uint64 {
@@ -1951,7 +2241,7 @@ type ReadBatch struct {
 
 func (x *ReadBatch) Reset() {
 	*x = ReadBatch{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[20]
+	mi := &file_keelstate_v1_state_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1963,7 +2253,7 @@ func (x *ReadBatch) String() string {
 func (*ReadBatch) ProtoMessage() {}
 
 func (x *ReadBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[20]
+	mi := &file_keelstate_v1_state_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1976,7 +2266,7 @@ func (x *ReadBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadBatch.ProtoReflect.Descriptor instead.
 func (*ReadBatch) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{20}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ReadBatch) GetRequests() []*ReadRequest {
@@ -1995,7 +2285,7 @@ type ReadResults struct {
 
 func (x *ReadResults) Reset() {
 	*x = ReadResults{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[21]
+	mi := &file_keelstate_v1_state_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2007,7 +2297,7 @@ func (x *ReadResults) String() string {
 func (*ReadResults) ProtoMessage() {}
 
 func (x *ReadResults) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[21]
+	mi := &file_keelstate_v1_state_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2020,7 +2310,7 @@ func (x *ReadResults) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResults.ProtoReflect.Descriptor instead.
 func (*ReadResults) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{21}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ReadResults) GetResults() []*ReadResult {
@@ -2053,14 +2343,19 @@ type ScanRequest struct {
 	// refreshes no TTL.
 	Peek bool `protobuf:"varint,18,opt,name=peek,proto3" json:"peek,omitempty"`
 	// List the branches and marks of a branched state, which has no other scan.
-	Holders       bool `protobuf:"varint,19,opt,name=holders,proto3" json:"holders,omitempty"`
+	Holders bool `protobuf:"varint,19,opt,name=holders,proto3" json:"holders,omitempty"`
+	// With filter_key, as in QUERY_KIND_RANGE. A node that does not support cluster version 4
+	// ignores these three.
+	KeyRange      *KeyRange `protobuf:"bytes,20,opt,name=key_range,json=keyRange,proto3" json:"key_range,omitempty"`
+	Reverse       bool      `protobuf:"varint,21,opt,name=reverse,proto3" json:"reverse,omitempty"`
+	Expiry        bool      `protobuf:"varint,22,opt,name=expiry,proto3" json:"expiry,omitempty"` // without filter_key: set ScanItem.expires_ms
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ScanRequest) Reset() {
 	*x = ScanRequest{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[22]
+	mi := &file_keelstate_v1_state_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2072,7 +2367,7 @@ func (x *ScanRequest) String() string {
 func (*ScanRequest) ProtoMessage() {}
 
 func (x *ScanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[22]
+	mi := &file_keelstate_v1_state_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2085,7 +2380,7 @@ func (x *ScanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanRequest.ProtoReflect.Descriptor instead.
 func (*ScanRequest) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{22}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ScanRequest) GetShard() uint64 {
@@ -2221,20 +2516,42 @@ func (x *ScanRequest) GetHolders() bool {
 	return false
 }
 
+func (x *ScanRequest) GetKeyRange() *KeyRange {
+	if x != nil {
+		return x.KeyRange
+	}
+	return nil
+}
+
+func (x *ScanRequest) GetReverse() bool {
+	if x != nil {
+		return x.Reverse
+	}
+	return false
+}
+
+func (x *ScanRequest) GetExpiry() bool {
+	if x != nil {
+		return x.Expiry
+	}
+	return false
+}
+
 type ScanItem struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         uint32                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
 	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	Namespace     *Namespace             `protobuf:"bytes,3,opt,name=namespace,proto3" json:"namespace,omitempty"`
-	Entry         *MapEntry              `protobuf:"bytes,4,opt,name=entry,proto3" json:"entry,omitempty"`   // user_key is set for maps only
-	Holder        *Holder                `protobuf:"bytes,5,opt,name=holder,proto3" json:"holder,omitempty"` // in place of entry, with holders
+	Entry         *MapEntry              `protobuf:"bytes,4,opt,name=entry,proto3" json:"entry,omitempty"`                                 // user_key is set for maps only
+	Holder        *Holder                `protobuf:"bytes,5,opt,name=holder,proto3" json:"holder,omitempty"`                               // in place of entry, with holders
+	ExpiresMs     *uint64                `protobuf:"varint,6,opt,name=expires_ms,json=expiresMs,proto3,oneof" json:"expires_ms,omitempty"` // as in Change
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ScanItem) Reset() {
 	*x = ScanItem{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[23]
+	mi := &file_keelstate_v1_state_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2246,7 +2563,7 @@ func (x *ScanItem) String() string {
 func (*ScanItem) ProtoMessage() {}
 
 func (x *ScanItem) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[23]
+	mi := &file_keelstate_v1_state_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2259,7 +2576,7 @@ func (x *ScanItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanItem.ProtoReflect.Descriptor instead.
 func (*ScanItem) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{23}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ScanItem) GetGroup() uint32 {
@@ -2297,6 +2614,13 @@ func (x *ScanItem) GetHolder() *Holder {
 	return nil
 }
 
+func (x *ScanItem) GetExpiresMs() uint64 {
+	if x != nil && x.ExpiresMs != nil {
+		return *x.ExpiresMs
+	}
+	return 0
+}
+
 type ScanPage struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Items         []*ScanItem            `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
@@ -2308,7 +2632,7 @@ type ScanPage struct {
 
 func (x *ScanPage) Reset() {
 	*x = ScanPage{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[24]
+	mi := &file_keelstate_v1_state_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2320,7 +2644,7 @@ func (x *ScanPage) String() string {
 func (*ScanPage) ProtoMessage() {}
 
 func (x *ScanPage) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[24]
+	mi := &file_keelstate_v1_state_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2333,7 +2657,7 @@ func (x *ScanPage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanPage.ProtoReflect.Descriptor instead.
 func (*ScanPage) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{24}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ScanPage) GetItems() []*ScanItem {
@@ -2361,9 +2685,14 @@ var File_keelstate_v1_state_proto protoreflect.FileDescriptor
 
 const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\n" +
-	"\x18keelstate/v1/state.proto\x12\fkeelstate.v1\x1a\x19keelstate/v1/common.proto\"!\n" +
+	"\x18keelstate/v1/state.proto\x12\fkeelstate.v1\x1a\x19keelstate/v1/common.proto\x1a\x17keelstate/v1/jobs.proto\"!\n" +
 	"\tNamespace\x12\x14\n" +
-	"\x05value\x18\x01 \x01(\fR\x05value\"f\n" +
+	"\x05value\x18\x01 \x01(\fR\x05value\"]\n" +
+	"\bKeyRange\x12\x14\n" +
+	"\x05lower\x18\x01 \x01(\fR\x05lower\x12\x19\n" +
+	"\x05upper\x18\x02 \x01(\fH\x00R\x05upper\x88\x01\x01\x12\x16\n" +
+	"\x06prefix\x18\x03 \x01(\fR\x06prefixB\b\n" +
+	"\x06_upper\"f\n" +
 	"\n" +
 	"BranchCall\x12\x16\n" +
 	"\x06branch\x18\x01 \x01(\tR\x06branch\x12\x12\n" +
@@ -2409,7 +2738,7 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\buser_key\x18\x01 \x01(\fR\auserKey\x12\x12\n" +
 	"\x04null\x18\x02 \x01(\bR\x04null\x12\x14\n" +
 	"\x05value\x18\x03 \x01(\fR\x05value\x12\x18\n" +
-	"\aversion\x18\x04 \x01(\x04R\aversion\"\x8d\x04\n" +
+	"\aversion\x18\x04 \x01(\x04R\aversion\"\x82\x06\n" +
 	"\bMutation\x12\x18\n" +
 	"\aordinal\x18\x01 \x01(\rR\aordinal\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\rR\x05state\x12(\n" +
@@ -2424,8 +2753,19 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	" \x03(\rR\fnullElements\x12'\n" +
 	"\revent_time_ms\x18\v \x01(\x04H\x00R\veventTimeMs\x88\x01\x01\x122\n" +
 	"\arecords\x18\f \x03(\v2\x18.keelstate.v1.JoinRecordR\arecords\x120\n" +
-	"\x06branch\x18\r \x01(\v2\x18.keelstate.v1.BranchCallR\x06branchB\x10\n" +
-	"\x0e_event_time_ms\"E\n" +
+	"\x06branch\x18\r \x01(\v2\x18.keelstate.v1.BranchCallR\x06branch\x12\x18\n" +
+	"\afollows\x18\x0e \x01(\x04R\afollows\x12\x1a\n" +
+	"\bposition\x18\x0f \x01(\rR\bposition\x12 \n" +
+	"\tkey_group\x18\x10 \x01(\rH\x01R\bkeyGroup\x88\x01\x01\x123\n" +
+	"\tkey_range\x18\x11 \x01(\v2\x16.keelstate.v1.KeyRangeR\bkeyRange\x12\x14\n" +
+	"\x05count\x18\x12 \x01(\rR\x05count\x12\x1c\n" +
+	"\atime_ms\x18\x13 \x01(\x04H\x02R\x06timeMs\x88\x01\x01\x12\x18\n" +
+	"\aversion\x18\x14 \x01(\x04R\aversionB\x10\n" +
+	"\x0e_event_time_msB\f\n" +
+	"\n" +
+	"_key_groupB\n" +
+	"\n" +
+	"\b_time_ms\"E\n" +
 	"\fNamespaceRef\x125\n" +
 	"\tnamespace\x18\x01 \x01(\v2\x17.keelstate.v1.NamespaceR\tnamespace\"\x8e\x02\n" +
 	"\fPrecondition\x12\x14\n" +
@@ -2437,7 +2777,7 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"hasUserKey\x12\x19\n" +
 	"\buser_key\x18\x06 \x01(\fR\auserKey\x12\x14\n" +
 	"\x05value\x18\a \x01(\fR\x05value\x12\x18\n" +
-	"\aversion\x18\b \x01(\x04R\aversion\"\xf9\x03\n" +
+	"\aversion\x18\b \x01(\x04R\aversion\"\xb0\x04\n" +
 	"\fWriteRequest\x12\x10\n" +
 	"\x03tag\x18\x01 \x01(\x04R\x03tag\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\x04R\x05shard\x12\x14\n" +
@@ -2454,7 +2794,8 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\rpreconditions\x18\v \x03(\v2\x1a.keelstate.v1.PreconditionR\rpreconditions\x124\n" +
 	"\tmutations\x18\f \x03(\v2\x16.keelstate.v1.MutationR\tmutations\x12\x14\n" +
 	"\x05route\x18\x0e \x01(\bR\x05route\x12+\n" +
-	"\x11exact_incarnation\x18\x0f \x01(\bR\x10exactIncarnation\"\x97\x01\n" +
+	"\x11exact_incarnation\x18\x0f \x01(\bR\x10exactIncarnation\x125\n" +
+	"\townership\x18\x10 \x01(\v2\x17.keelstate.v1.OwnershipR\townership\"\x97\x01\n" +
 	"\vWriteResult\x12\x10\n" +
 	"\x03tag\x18\x01 \x01(\x04R\x03tag\x12/\n" +
 	"\x05error\x18\x02 \x01(\v2\x19.keelstate.v1.ErrorDetailR\x05error\x12)\n" +
@@ -2464,7 +2805,7 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"WriteBatch\x126\n" +
 	"\brequests\x18\x01 \x03(\v2\x1a.keelstate.v1.WriteRequestR\brequests\"C\n" +
 	"\fWriteResults\x123\n" +
-	"\aresults\x18\x01 \x03(\v2\x19.keelstate.v1.WriteResultR\aresults\"\xcb\x02\n" +
+	"\aresults\x18\x01 \x03(\v2\x19.keelstate.v1.WriteResultR\aresults\"\x80\x05\n" +
 	"\x05Query\x12\x14\n" +
 	"\x05state\x18\x01 \x01(\rR\x05state\x12+\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x17.keelstate.v1.QueryKindR\x04kind\x12\x10\n" +
@@ -2477,7 +2818,16 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"page_bytes\x18\b \x01(\rR\tpageBytes\x12\x1b\n" +
 	"\tkeys_only\x18\t \x01(\bR\bkeysOnly\x121\n" +
 	"\x06branch\x18\n" +
-	" \x01(\v2\x19.keelstate.v1.BranchQueryR\x06branch\"\xb0\x02\n" +
+	" \x01(\v2\x19.keelstate.v1.BranchQueryR\x06branch\x123\n" +
+	"\tkey_range\x18\v \x01(\v2\x16.keelstate.v1.KeyRangeR\bkeyRange\x12\x18\n" +
+	"\areverse\x18\f \x01(\bR\areverse\x122\n" +
+	"\n" +
+	"key_groups\x18\r \x01(\v2\x13.keelstate.v1.RangeR\tkeyGroups\x12&\n" +
+	"\fwatermark_ms\x18\x0e \x01(\x04H\x00R\vwatermarkMs\x88\x01\x01\x126\n" +
+	"\n" +
+	"feed_start\x18\x0f \x01(\x0e2\x17.keelstate.v1.FeedStartR\tfeedStart\x12?\n" +
+	"\rfeed_position\x18\x10 \x01(\v2\x1a.keelstate.v1.FeedPositionR\ffeedPositionB\x0f\n" +
+	"\r_watermark_ms\"\xc8\x04\n" +
 	"\x06Answer\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12\x12\n" +
 	"\x04null\x18\x02 \x01(\bR\x04null\x12\x14\n" +
@@ -2487,8 +2837,16 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\aentries\x18\x06 \x03(\v2\x16.keelstate.v1.MapEntryR\aentries\x12\x12\n" +
 	"\x04next\x18\a \x01(\fR\x04next\x12/\n" +
 	"\x05error\x18\b \x01(\v2\x19.keelstate.v1.ErrorDetailR\x05error\x12'\n" +
-	"\revent_time_ms\x18\t \x01(\x04H\x00R\veventTimeMs\x88\x01\x01B\x10\n" +
-	"\x0e_event_time_ms\"\xd1\x02\n" +
+	"\revent_time_ms\x18\t \x01(\x04H\x00R\veventTimeMs\x88\x01\x01\x122\n" +
+	"\n" +
+	"key_groups\x18\n" +
+	" \x01(\v2\x13.keelstate.v1.RangeR\tkeyGroups\x120\n" +
+	"\x06owners\x18\v \x03(\v2\x18.keelstate.v1.GroupOwnerR\x06owners\x12+\n" +
+	"\x06timers\x18\f \x03(\v2\x13.keelstate.v1.TimerR\x06timers\x12.\n" +
+	"\achanges\x18\r \x03(\v2\x14.keelstate.v1.ChangeR\achanges\x12?\n" +
+	"\rfeed_position\x18\x0e \x01(\v2\x1a.keelstate.v1.FeedPositionR\ffeedPosition\x12\x12\n" +
+	"\x04more\x18\x0f \x01(\bR\x04moreB\x10\n" +
+	"\x0e_event_time_ms\"\xea\x02\n" +
 	"\vReadRequest\x12\x10\n" +
 	"\x03tag\x18\x01 \x01(\x04R\x03tag\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\x04R\x05shard\x12\x14\n" +
@@ -2498,7 +2856,9 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\x11metadata_revision\x18\a \x01(\x04R\x10metadataRevision\x12-\n" +
 	"\aqueries\x18\x06 \x03(\v2\x13.keelstate.v1.QueryR\aqueries\x123\n" +
 	"\areplica\x18\b \x01(\v2\x19.keelstate.v1.ReplicaReadR\areplica\x12\x14\n" +
-	"\x05route\x18\t \x01(\bR\x05route\"t\n" +
+	"\x05route\x18\t \x01(\bR\x05route\x12\x17\n" +
+	"\await_ms\x18\n" +
+	" \x01(\rR\x06waitMs\"t\n" +
 	"\vReplicaRead\x12*\n" +
 	"\x10max_staleness_ms\x18\x01 \x01(\rH\x00R\x0emaxStalenessMs\x120\n" +
 	"\bat_least\x18\x02 \x01(\v2\x13.keelstate.v1.TokenH\x00R\aatLeastB\a\n" +
@@ -2512,7 +2872,7 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\tReadBatch\x125\n" +
 	"\brequests\x18\x01 \x03(\v2\x19.keelstate.v1.ReadRequestR\brequests\"A\n" +
 	"\vReadResults\x122\n" +
-	"\aresults\x18\x01 \x03(\v2\x18.keelstate.v1.ReadResultR\aresults\"\x85\x05\n" +
+	"\aresults\x18\x01 \x03(\v2\x18.keelstate.v1.ReadResultR\aresults\"\xec\x05\n" +
 	"\vScanRequest\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12 \n" +
@@ -2536,17 +2896,23 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\x11metadata_revision\x18\x10 \x01(\x04R\x10metadataRevision\x123\n" +
 	"\areplica\x18\x11 \x01(\v2\x19.keelstate.v1.ReplicaReadR\areplica\x12\x12\n" +
 	"\x04peek\x18\x12 \x01(\bR\x04peek\x12\x18\n" +
-	"\aholders\x18\x13 \x01(\bR\aholders\"\xc5\x01\n" +
+	"\aholders\x18\x13 \x01(\bR\aholders\x123\n" +
+	"\tkey_range\x18\x14 \x01(\v2\x16.keelstate.v1.KeyRangeR\bkeyRange\x12\x18\n" +
+	"\areverse\x18\x15 \x01(\bR\areverse\x12\x16\n" +
+	"\x06expiry\x18\x16 \x01(\bR\x06expiry\"\xf8\x01\n" +
 	"\bScanItem\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x125\n" +
 	"\tnamespace\x18\x03 \x01(\v2\x17.keelstate.v1.NamespaceR\tnamespace\x12,\n" +
 	"\x05entry\x18\x04 \x01(\v2\x16.keelstate.v1.MapEntryR\x05entry\x12,\n" +
-	"\x06holder\x18\x05 \x01(\v2\x14.keelstate.v1.HolderR\x06holder\"{\n" +
+	"\x06holder\x18\x05 \x01(\v2\x14.keelstate.v1.HolderR\x06holder\x12\"\n" +
+	"\n" +
+	"expires_ms\x18\x06 \x01(\x04H\x00R\texpiresMs\x88\x01\x01B\r\n" +
+	"\v_expires_ms\"{\n" +
 	"\bScanPage\x12,\n" +
 	"\x05items\x18\x01 \x03(\v2\x16.keelstate.v1.ScanItemR\x05items\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\fR\x06cursor\x12)\n" +
-	"\x05token\x18\x03 \x01(\v2\x13.keelstate.v1.TokenR\x05token*\x86\x04\n" +
+	"\x05token\x18\x03 \x01(\v2\x13.keelstate.v1.TokenR\x05token*\xf3\x05\n" +
 	"\n" +
 	"MutationOp\x12\x1b\n" +
 	"\x17MUTATION_OP_UNSPECIFIED\x10\x00\x12\x19\n" +
@@ -2567,14 +2933,22 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\x18MUTATION_OP_BRANCH_WRITE\x10\x0e\x12\x1b\n" +
 	"\x17MUTATION_OP_BRANCH_MARK\x10\x0f\x12\x1e\n" +
 	"\x1aMUTATION_OP_BRANCH_RELEASE\x10\x10\x12\x1c\n" +
-	"\x18MUTATION_OP_BRANCH_CLOSE\x10\x11*\xca\x01\n" +
+	"\x18MUTATION_OP_BRANCH_CLOSE\x10\x11\x12 \n" +
+	"\x1cMUTATION_OP_MAP_REMOVE_RANGE\x10\x12\x12\x1f\n" +
+	"\x1bMUTATION_OP_LIST_DROP_FIRST\x10\x13\x12\x1e\n" +
+	"\x1aMUTATION_OP_LIST_KEEP_LAST\x10\x14\x12\x19\n" +
+	"\x15MUTATION_OP_TIMER_SET\x10\x15\x12\x1c\n" +
+	"\x18MUTATION_OP_TIMER_DELETE\x10\x16\x12\x1d\n" +
+	"\x19MUTATION_OP_TIMER_CONSUME\x10\x17\x12\x17\n" +
+	"\x13MUTATION_OP_ACQUIRE\x10\x18\x12\x17\n" +
+	"\x13MUTATION_OP_ADVANCE\x10\x19*\xca\x01\n" +
 	"\x10PreconditionKind\x12!\n" +
 	"\x1dPRECONDITION_KIND_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18PRECONDITION_KIND_ABSENT\x10\x01\x12\x1d\n" +
 	"\x19PRECONDITION_KIND_PRESENT\x10\x02\x12\x1b\n" +
 	"\x17PRECONDITION_KIND_EQUAL\x10\x03\x12\x1d\n" +
 	"\x19PRECONDITION_KIND_VERSION\x10\x04\x12\x1a\n" +
-	"\x16PRECONDITION_KIND_NULL\x10\x05*\xd6\x01\n" +
+	"\x16PRECONDITION_KIND_NULL\x10\x05*\xd0\x02\n" +
 	"\tQueryKind\x12\x1a\n" +
 	"\x16QUERY_KIND_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eQUERY_KIND_GET\x10\x01\x12\x17\n" +
@@ -2583,7 +2957,13 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\x0fQUERY_KIND_PAGE\x10\x04\x12\x1a\n" +
 	"\x16QUERY_KIND_ACCUMULATOR\x10\x05\x12\x19\n" +
 	"\x15QUERY_KIND_BRANCH_GET\x10\x06\x12\x1b\n" +
-	"\x17QUERY_KIND_BRANCH_RANGE\x10\a*+\n" +
+	"\x17QUERY_KIND_BRANCH_RANGE\x10\a\x12\x14\n" +
+	"\x10QUERY_KIND_RANGE\x10\b\x12\x15\n" +
+	"\x11QUERY_KIND_OWNERS\x10\t\x12\x19\n" +
+	"\x15QUERY_KIND_DUE_TIMERS\x10\n" +
+	"\x12\x16\n" +
+	"\x12QUERY_KIND_CHANGES\x10\v\x12\x18\n" +
+	"\x14QUERY_KIND_WATERMARK\x10\f*+\n" +
 	"\vConsistency\x12\x1c\n" +
 	"\x18CONSISTENCY_LINEARIZABLE\x10\x002\xd0\x02\n" +
 	"\x05State\x12>\n" +
@@ -2607,96 +2987,115 @@ func file_keelstate_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_keelstate_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_keelstate_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_keelstate_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_keelstate_v1_state_proto_goTypes = []any{
 	(MutationOp)(0),       // 0: keelstate.v1.MutationOp
 	(PreconditionKind)(0), // 1: keelstate.v1.PreconditionKind
 	(QueryKind)(0),        // 2: keelstate.v1.QueryKind
 	(Consistency)(0),      // 3: keelstate.v1.Consistency
 	(*Namespace)(nil),     // 4: keelstate.v1.Namespace
-	(*BranchCall)(nil),    // 5: keelstate.v1.BranchCall
-	(*BranchQuery)(nil),   // 6: keelstate.v1.BranchQuery
-	(*Holder)(nil),        // 7: keelstate.v1.Holder
-	(*JoinRecord)(nil),    // 8: keelstate.v1.JoinRecord
-	(*JoinPage)(nil),      // 9: keelstate.v1.JoinPage
-	(*JoinRow)(nil),       // 10: keelstate.v1.JoinRow
-	(*MapEntry)(nil),      // 11: keelstate.v1.MapEntry
-	(*Mutation)(nil),      // 12: keelstate.v1.Mutation
-	(*NamespaceRef)(nil),  // 13: keelstate.v1.NamespaceRef
-	(*Precondition)(nil),  // 14: keelstate.v1.Precondition
-	(*WriteRequest)(nil),  // 15: keelstate.v1.WriteRequest
-	(*WriteResult)(nil),   // 16: keelstate.v1.WriteResult
-	(*WriteBatch)(nil),    // 17: keelstate.v1.WriteBatch
-	(*WriteResults)(nil),  // 18: keelstate.v1.WriteResults
-	(*Query)(nil),         // 19: keelstate.v1.Query
-	(*Answer)(nil),        // 20: keelstate.v1.Answer
-	(*ReadRequest)(nil),   // 21: keelstate.v1.ReadRequest
-	(*ReplicaRead)(nil),   // 22: keelstate.v1.ReplicaRead
-	(*ReadResult)(nil),    // 23: keelstate.v1.ReadResult
-	(*ReadBatch)(nil),     // 24: keelstate.v1.ReadBatch
-	(*ReadResults)(nil),   // 25: keelstate.v1.ReadResults
-	(*ScanRequest)(nil),   // 26: keelstate.v1.ScanRequest
-	(*ScanItem)(nil),      // 27: keelstate.v1.ScanItem
-	(*ScanPage)(nil),      // 28: keelstate.v1.ScanPage
-	(*ErrorDetail)(nil),   // 29: keelstate.v1.ErrorDetail
-	(*Token)(nil),         // 30: keelstate.v1.Token
-	(*Range)(nil),         // 31: keelstate.v1.Range
+	(*KeyRange)(nil),      // 5: keelstate.v1.KeyRange
+	(*BranchCall)(nil),    // 6: keelstate.v1.BranchCall
+	(*BranchQuery)(nil),   // 7: keelstate.v1.BranchQuery
+	(*Holder)(nil),        // 8: keelstate.v1.Holder
+	(*JoinRecord)(nil),    // 9: keelstate.v1.JoinRecord
+	(*JoinPage)(nil),      // 10: keelstate.v1.JoinPage
+	(*JoinRow)(nil),       // 11: keelstate.v1.JoinRow
+	(*MapEntry)(nil),      // 12: keelstate.v1.MapEntry
+	(*Mutation)(nil),      // 13: keelstate.v1.Mutation
+	(*NamespaceRef)(nil),  // 14: keelstate.v1.NamespaceRef
+	(*Precondition)(nil),  // 15: keelstate.v1.Precondition
+	(*WriteRequest)(nil),  // 16: keelstate.v1.WriteRequest
+	(*WriteResult)(nil),   // 17: keelstate.v1.WriteResult
+	(*WriteBatch)(nil),    // 18: keelstate.v1.WriteBatch
+	(*WriteResults)(nil),  // 19: keelstate.v1.WriteResults
+	(*Query)(nil),         // 20: keelstate.v1.Query
+	(*Answer)(nil),        // 21: keelstate.v1.Answer
+	(*ReadRequest)(nil),   // 22: keelstate.v1.ReadRequest
+	(*ReplicaRead)(nil),   // 23: keelstate.v1.ReplicaRead
+	(*ReadResult)(nil),    // 24: keelstate.v1.ReadResult
+	(*ReadBatch)(nil),     // 25: keelstate.v1.ReadBatch
+	(*ReadResults)(nil),   // 26: keelstate.v1.ReadResults
+	(*ScanRequest)(nil),   // 27: keelstate.v1.ScanRequest
+	(*ScanItem)(nil),      // 28: keelstate.v1.ScanItem
+	(*ScanPage)(nil),      // 29: keelstate.v1.ScanPage
+	(*Ownership)(nil),     // 30: keelstate.v1.Ownership
+	(*ErrorDetail)(nil),   // 31: keelstate.v1.ErrorDetail
+	(*Token)(nil),         // 32: keelstate.v1.Token
+	(*Range)(nil),         // 33: keelstate.v1.Range
+	(FeedStart)(0),        // 34: keelstate.v1.FeedStart
+	(*FeedPosition)(nil),  // 35: keelstate.v1.FeedPosition
+	(*GroupOwner)(nil),    // 36: keelstate.v1.GroupOwner
+	(*Timer)(nil),         // 37: keelstate.v1.Timer
+	(*Change)(nil),        // 38: keelstate.v1.Change
 }
 var file_keelstate_v1_state_proto_depIdxs = []int32{
-	10, // 0: keelstate.v1.JoinPage.rows:type_name -> keelstate.v1.JoinRow
+	11, // 0: keelstate.v1.JoinPage.rows:type_name -> keelstate.v1.JoinRow
 	0,  // 1: keelstate.v1.Mutation.op:type_name -> keelstate.v1.MutationOp
 	4,  // 2: keelstate.v1.Mutation.namespace:type_name -> keelstate.v1.Namespace
-	11, // 3: keelstate.v1.Mutation.entries:type_name -> keelstate.v1.MapEntry
-	13, // 4: keelstate.v1.Mutation.sources:type_name -> keelstate.v1.NamespaceRef
-	8,  // 5: keelstate.v1.Mutation.records:type_name -> keelstate.v1.JoinRecord
-	5,  // 6: keelstate.v1.Mutation.branch:type_name -> keelstate.v1.BranchCall
-	4,  // 7: keelstate.v1.NamespaceRef.namespace:type_name -> keelstate.v1.Namespace
-	1,  // 8: keelstate.v1.Precondition.kind:type_name -> keelstate.v1.PreconditionKind
-	4,  // 9: keelstate.v1.Precondition.namespace:type_name -> keelstate.v1.Namespace
-	14, // 10: keelstate.v1.WriteRequest.preconditions:type_name -> keelstate.v1.Precondition
-	12, // 11: keelstate.v1.WriteRequest.mutations:type_name -> keelstate.v1.Mutation
-	29, // 12: keelstate.v1.WriteResult.error:type_name -> keelstate.v1.ErrorDetail
-	30, // 13: keelstate.v1.WriteResult.token:type_name -> keelstate.v1.Token
-	15, // 14: keelstate.v1.WriteBatch.requests:type_name -> keelstate.v1.WriteRequest
-	16, // 15: keelstate.v1.WriteResults.results:type_name -> keelstate.v1.WriteResult
-	2,  // 16: keelstate.v1.Query.kind:type_name -> keelstate.v1.QueryKind
-	4,  // 17: keelstate.v1.Query.namespace:type_name -> keelstate.v1.Namespace
-	6,  // 18: keelstate.v1.Query.branch:type_name -> keelstate.v1.BranchQuery
-	11, // 19: keelstate.v1.Answer.entries:type_name -> keelstate.v1.MapEntry
-	29, // 20: keelstate.v1.Answer.error:type_name -> keelstate.v1.ErrorDetail
-	3,  // 21: keelstate.v1.ReadRequest.consistency:type_name -> keelstate.v1.Consistency
-	19, // 22: keelstate.v1.ReadRequest.queries:type_name -> keelstate.v1.Query
-	22, // 23: keelstate.v1.ReadRequest.replica:type_name -> keelstate.v1.ReplicaRead
-	30, // 24: keelstate.v1.ReplicaRead.at_least:type_name -> keelstate.v1.Token
-	29, // 25: keelstate.v1.ReadResult.error:type_name -> keelstate.v1.ErrorDetail
-	20, // 26: keelstate.v1.ReadResult.answers:type_name -> keelstate.v1.Answer
-	30, // 27: keelstate.v1.ReadResult.token:type_name -> keelstate.v1.Token
-	21, // 28: keelstate.v1.ReadBatch.requests:type_name -> keelstate.v1.ReadRequest
-	23, // 29: keelstate.v1.ReadResults.results:type_name -> keelstate.v1.ReadResult
-	3,  // 30: keelstate.v1.ScanRequest.consistency:type_name -> keelstate.v1.Consistency
-	31, // 31: keelstate.v1.ScanRequest.range:type_name -> keelstate.v1.Range
-	4,  // 32: keelstate.v1.ScanRequest.namespace:type_name -> keelstate.v1.Namespace
-	22, // 33: keelstate.v1.ScanRequest.replica:type_name -> keelstate.v1.ReplicaRead
-	4,  // 34: keelstate.v1.ScanItem.namespace:type_name -> keelstate.v1.Namespace
-	11, // 35: keelstate.v1.ScanItem.entry:type_name -> keelstate.v1.MapEntry
-	7,  // 36: keelstate.v1.ScanItem.holder:type_name -> keelstate.v1.Holder
-	27, // 37: keelstate.v1.ScanPage.items:type_name -> keelstate.v1.ScanItem
-	30, // 38: keelstate.v1.ScanPage.token:type_name -> keelstate.v1.Token
-	15, // 39: keelstate.v1.State.Write:input_type -> keelstate.v1.WriteRequest
-	17, // 40: keelstate.v1.State.WriteStream:input_type -> keelstate.v1.WriteBatch
-	21, // 41: keelstate.v1.State.Read:input_type -> keelstate.v1.ReadRequest
-	24, // 42: keelstate.v1.State.ReadStream:input_type -> keelstate.v1.ReadBatch
-	26, // 43: keelstate.v1.State.Scan:input_type -> keelstate.v1.ScanRequest
-	16, // 44: keelstate.v1.State.Write:output_type -> keelstate.v1.WriteResult
-	18, // 45: keelstate.v1.State.WriteStream:output_type -> keelstate.v1.WriteResults
-	23, // 46: keelstate.v1.State.Read:output_type -> keelstate.v1.ReadResult
-	25, // 47: keelstate.v1.State.ReadStream:output_type -> keelstate.v1.ReadResults
-	28, // 48: keelstate.v1.State.Scan:output_type -> keelstate.v1.ScanPage
-	44, // [44:49] is the sub-list for method output_type
-	39, // [39:44] is the sub-list for method input_type
-	39, // [39:39] is the sub-list for extension type_name
-	39, // [39:39] is the sub-list for extension extendee
-	0,  // [0:39] is the sub-list for field type_name
+	12, // 3: keelstate.v1.Mutation.entries:type_name -> keelstate.v1.MapEntry
+	14, // 4: keelstate.v1.Mutation.sources:type_name -> keelstate.v1.NamespaceRef
+	9,  // 5: keelstate.v1.Mutation.records:type_name -> keelstate.v1.JoinRecord
+	6,  // 6: keelstate.v1.Mutation.branch:type_name -> keelstate.v1.BranchCall
+	5,  // 7: keelstate.v1.Mutation.key_range:type_name -> keelstate.v1.KeyRange
+	4,  // 8: keelstate.v1.NamespaceRef.namespace:type_name -> keelstate.v1.Namespace
+	1,  // 9: keelstate.v1.Precondition.kind:type_name -> keelstate.v1.PreconditionKind
+	4,  // 10: keelstate.v1.Precondition.namespace:type_name -> keelstate.v1.Namespace
+	15, // 11: keelstate.v1.WriteRequest.preconditions:type_name -> keelstate.v1.Precondition
+	13, // 12: keelstate.v1.WriteRequest.mutations:type_name -> keelstate.v1.Mutation
+	30, // 13: keelstate.v1.WriteRequest.ownership:type_name -> keelstate.v1.Ownership
+	31, // 14: keelstate.v1.WriteResult.error:type_name -> keelstate.v1.ErrorDetail
+	32, // 15: keelstate.v1.WriteResult.token:type_name -> keelstate.v1.Token
+	16, // 16: keelstate.v1.WriteBatch.requests:type_name -> keelstate.v1.WriteRequest
+	17, // 17: keelstate.v1.WriteResults.results:type_name -> keelstate.v1.WriteResult
+	2,  // 18: keelstate.v1.Query.kind:type_name -> keelstate.v1.QueryKind
+	4,  // 19: keelstate.v1.Query.namespace:type_name -> keelstate.v1.Namespace
+	7,  // 20: keelstate.v1.Query.branch:type_name -> keelstate.v1.BranchQuery
+	5,  // 21: keelstate.v1.Query.key_range:type_name -> keelstate.v1.KeyRange
+	33, // 22: keelstate.v1.Query.key_groups:type_name -> keelstate.v1.Range
+	34, // 23: keelstate.v1.Query.feed_start:type_name -> keelstate.v1.FeedStart
+	35, // 24: keelstate.v1.Query.feed_position:type_name -> keelstate.v1.FeedPosition
+	12, // 25: keelstate.v1.Answer.entries:type_name -> keelstate.v1.MapEntry
+	31, // 26: keelstate.v1.Answer.error:type_name -> keelstate.v1.ErrorDetail
+	33, // 27: keelstate.v1.Answer.key_groups:type_name -> keelstate.v1.Range
+	36, // 28: keelstate.v1.Answer.owners:type_name -> keelstate.v1.GroupOwner
+	37, // 29: keelstate.v1.Answer.timers:type_name -> keelstate.v1.Timer
+	38, // 30: keelstate.v1.Answer.changes:type_name -> keelstate.v1.Change
+	35, // 31: keelstate.v1.Answer.feed_position:type_name -> keelstate.v1.FeedPosition
+	3,  // 32: keelstate.v1.ReadRequest.consistency:type_name -> keelstate.v1.Consistency
+	20, // 33: keelstate.v1.ReadRequest.queries:type_name -> keelstate.v1.Query
+	23, // 34: keelstate.v1.ReadRequest.replica:type_name -> keelstate.v1.ReplicaRead
+	32, // 35: keelstate.v1.ReplicaRead.at_least:type_name -> keelstate.v1.Token
+	31, // 36: keelstate.v1.ReadResult.error:type_name -> keelstate.v1.ErrorDetail
+	21, // 37: keelstate.v1.ReadResult.answers:type_name -> keelstate.v1.Answer
+	32, // 38: keelstate.v1.ReadResult.token:type_name -> keelstate.v1.Token
+	22, // 39: keelstate.v1.ReadBatch.requests:type_name -> keelstate.v1.ReadRequest
+	24, // 40: keelstate.v1.ReadResults.results:type_name -> keelstate.v1.ReadResult
+	3,  // 41: keelstate.v1.ScanRequest.consistency:type_name -> keelstate.v1.Consistency
+	33, // 42: keelstate.v1.ScanRequest.range:type_name -> keelstate.v1.Range
+	4,  // 43: keelstate.v1.ScanRequest.namespace:type_name -> keelstate.v1.Namespace
+	23, // 44: keelstate.v1.ScanRequest.replica:type_name -> keelstate.v1.ReplicaRead
+	5,  // 45: keelstate.v1.ScanRequest.key_range:type_name -> keelstate.v1.KeyRange
+	4,  // 46: keelstate.v1.ScanItem.namespace:type_name -> keelstate.v1.Namespace
+	12, // 47: keelstate.v1.ScanItem.entry:type_name -> keelstate.v1.MapEntry
+	8,  // 48: keelstate.v1.ScanItem.holder:type_name -> keelstate.v1.Holder
+	28, // 49: keelstate.v1.ScanPage.items:type_name -> keelstate.v1.ScanItem
+	32, // 50: keelstate.v1.ScanPage.token:type_name -> keelstate.v1.Token
+	16, // 51: keelstate.v1.State.Write:input_type -> keelstate.v1.WriteRequest
+	18, // 52: keelstate.v1.State.WriteStream:input_type -> keelstate.v1.WriteBatch
+	22, // 53: keelstate.v1.State.Read:input_type -> keelstate.v1.ReadRequest
+	25, // 54: keelstate.v1.State.ReadStream:input_type -> keelstate.v1.ReadBatch
+	27, // 55: keelstate.v1.State.Scan:input_type -> keelstate.v1.ScanRequest
+	17, // 56: keelstate.v1.State.Write:output_type -> keelstate.v1.WriteResult
+	19, // 57: keelstate.v1.State.WriteStream:output_type -> keelstate.v1.WriteResults
+	24, // 58: keelstate.v1.State.Read:output_type -> keelstate.v1.ReadResult
+	26, // 59: keelstate.v1.State.ReadStream:output_type -> keelstate.v1.ReadResults
+	29, // 60: keelstate.v1.State.Scan:output_type -> keelstate.v1.ScanPage
+	56, // [56:61] is the sub-list for method output_type
+	51, // [51:56] is the sub-list for method input_type
+	51, // [51:51] is the sub-list for extension type_name
+	51, // [51:51] is the sub-list for extension extendee
+	0,  // [0:51] is the sub-list for field type_name
 }
 
 func init() { file_keelstate_v1_state_proto_init() }
@@ -2705,22 +3104,26 @@ func file_keelstate_v1_state_proto_init() {
 		return
 	}
 	file_keelstate_v1_common_proto_init()
-	file_keelstate_v1_state_proto_msgTypes[2].OneofWrappers = []any{}
-	file_keelstate_v1_state_proto_msgTypes[4].OneofWrappers = []any{}
-	file_keelstate_v1_state_proto_msgTypes[6].OneofWrappers = []any{}
-	file_keelstate_v1_state_proto_msgTypes[8].OneofWrappers = []any{}
+	file_keelstate_v1_jobs_proto_init()
+	file_keelstate_v1_state_proto_msgTypes[1].OneofWrappers = []any{}
+	file_keelstate_v1_state_proto_msgTypes[3].OneofWrappers = []any{}
+	file_keelstate_v1_state_proto_msgTypes[5].OneofWrappers = []any{}
+	file_keelstate_v1_state_proto_msgTypes[7].OneofWrappers = []any{}
+	file_keelstate_v1_state_proto_msgTypes[9].OneofWrappers = []any{}
 	file_keelstate_v1_state_proto_msgTypes[16].OneofWrappers = []any{}
-	file_keelstate_v1_state_proto_msgTypes[18].OneofWrappers = []any{
+	file_keelstate_v1_state_proto_msgTypes[17].OneofWrappers = []any{}
+	file_keelstate_v1_state_proto_msgTypes[19].OneofWrappers = []any{
 		(*ReplicaRead_MaxStalenessMs)(nil),
 		(*ReplicaRead_AtLeast)(nil),
 	}
+	file_keelstate_v1_state_proto_msgTypes[24].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_keelstate_v1_state_proto_rawDesc), len(file_keelstate_v1_state_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   25,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

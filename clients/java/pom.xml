@@ -86,6 +86,7 @@
                     <includes>
                         <include>keelstate/v1/common.proto</include>
                         <include>keelstate/v1/cluster.proto</include>
+                        <include>keelstate/v1/jobs.proto</include>
                         <include>keelstate/v1/state.proto</include>
                     </includes>
                     <attachProtoSources>false</attachProtoSources>

@@ -95,9 +95,12 @@ var (
 	ErrConflict     = define("conflict", OutcomeNotApplied, false, "conflicts with what exists")
 	ErrNotFound     = define("not_found", OutcomeNotApplied, false, "not found")
 	ErrUnsupported  = define("unsupported", OutcomeNotApplied, false, "not supported by this version")
+	ErrFenced       = define("fenced", OutcomeNotApplied, false, "the worker no longer owns the key group")
+	ErrPosition     = define("position_mismatch", OutcomeNotApplied, false, "the write does not follow the key group's stored position")
 
 	// Watches and history.
-	ErrCompacted = define("compacted", OutcomeNotApplied, false, "the revision has been compacted")
+	ErrCompacted     = define("compacted", OutcomeNotApplied, false, "the revision has been compacted")
+	ErrCursorExpired = define("cursor_expired", OutcomeNotApplied, false, "the change feed no longer has the changes after the cursor")
 
 	// Founding and identity.
 	ErrNotFounded     = define("not_founded", OutcomeNotApplied, true, "the node does not belong to a cluster yet")

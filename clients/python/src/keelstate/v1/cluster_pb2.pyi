@@ -59,12 +59,14 @@ class KeepAliveSessionRequest(_message.Message):
     def __init__(self, id: _Optional[int] = ...) -> None: ...
 
 class ListStatesRequest(_message.Message):
-    __slots__ = ["branched", "keyspace"]
+    __slots__ = ["branched", "jobs_and_timers", "keyspace"]
     BRANCHED_FIELD_NUMBER: _ClassVar[int]
+    JOBS_AND_TIMERS_FIELD_NUMBER: _ClassVar[int]
     KEYSPACE_FIELD_NUMBER: _ClassVar[int]
     branched: bool
+    jobs_and_timers: bool
     keyspace: str
-    def __init__(self, keyspace: _Optional[str] = ..., branched: bool = ...) -> None: ...
+    def __init__(self, keyspace: _Optional[str] = ..., branched: bool = ..., jobs_and_timers: bool = ...) -> None: ...
 
 class ListStatesResponse(_message.Message):
     __slots__ = ["declarations", "revision"]

@@ -10,21 +10,26 @@ OUTCOME_UNKNOWN: Outcome
 OUTCOME_UNSPECIFIED: Outcome
 STATE_KIND_AGGREGATING: StateKind
 STATE_KIND_BRANCHED: StateKind
+STATE_KIND_EVENT_TIMERS: StateKind
+STATE_KIND_JOB: StateKind
 STATE_KIND_LIST: StateKind
 STATE_KIND_MAP: StateKind
+STATE_KIND_PROCESSING_TIMERS: StateKind
 STATE_KIND_REDUCING: StateKind
 STATE_KIND_UNSPECIFIED: StateKind
 STATE_KIND_VALUE: StateKind
 
 class Declaration(_message.Message):
-    __slots__ = ["codec_version", "function", "id", "key_type", "keyspace", "kind", "name", "remove_ttl", "schema", "ttl_ms", "ttl_options", "user_key_type", "value_type"]
+    __slots__ = ["codec_version", "feed", "function", "id", "key_type", "keyspace", "kind", "name", "remove_feed", "remove_ttl", "schema", "ttl_ms", "ttl_options", "user_key_type", "value_type"]
     CODEC_VERSION_FIELD_NUMBER: _ClassVar[int]
+    FEED_FIELD_NUMBER: _ClassVar[int]
     FUNCTION_FIELD_NUMBER: _ClassVar[int]
     ID_FIELD_NUMBER: _ClassVar[int]
     KEYSPACE_FIELD_NUMBER: _ClassVar[int]
     KEY_TYPE_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
+    REMOVE_FEED_FIELD_NUMBER: _ClassVar[int]
     REMOVE_TTL_FIELD_NUMBER: _ClassVar[int]
     SCHEMA_FIELD_NUMBER: _ClassVar[int]
     TTL_MS_FIELD_NUMBER: _ClassVar[int]
@@ -32,19 +37,21 @@ class Declaration(_message.Message):
     USER_KEY_TYPE_FIELD_NUMBER: _ClassVar[int]
     VALUE_TYPE_FIELD_NUMBER: _ClassVar[int]
     codec_version: int
+    feed: Feed
     function: str
     id: int
     key_type: str
     keyspace: str
     kind: StateKind
     name: str
+    remove_feed: bool
     remove_ttl: bool
     schema: str
     ttl_ms: int
     ttl_options: TtlOptions
     user_key_type: str
     value_type: str
-    def __init__(self, id: _Optional[int] = ..., keyspace: _Optional[str] = ..., name: _Optional[str] = ..., kind: _Optional[_Union[StateKind, str]] = ..., key_type: _Optional[str] = ..., user_key_type: _Optional[str] = ..., value_type: _Optional[str] = ..., function: _Optional[str] = ..., codec_version: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., ttl_options: _Optional[_Union[TtlOptions, _Mapping]] = ..., remove_ttl: bool = ..., schema: _Optional[str] = ...) -> None: ...
+    def __init__(self, id: _Optional[int] = ..., keyspace: _Optional[str] = ..., name: _Optional[str] = ..., kind: _Optional[_Union[StateKind, str]] = ..., key_type: _Optional[str] = ..., user_key_type: _Optional[str] = ..., value_type: _Optional[str] = ..., function: _Optional[str] = ..., codec_version: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., ttl_options: _Optional[_Union[TtlOptions, _Mapping]] = ..., remove_ttl: bool = ..., schema: _Optional[str] = ..., feed: _Optional[_Union[Feed, _Mapping]] = ..., remove_feed: bool = ...) -> None: ...
 
 class ErrorDetail(_message.Message):
     __slots__ = ["epoch", "field", "group", "has_group", "has_ordinal", "hint", "leader_address", "leader_hint", "message", "ordinal", "outcome", "reason", "retry_after_ms", "retryable"]
@@ -77,6 +84,16 @@ class ErrorDetail(_message.Message):
     retry_after_ms: int
     retryable: bool
     def __init__(self, reason: _Optional[str] = ..., outcome: _Optional[_Union[Outcome, str]] = ..., retryable: bool = ..., message: _Optional[str] = ..., field: _Optional[str] = ..., hint: _Optional[str] = ..., has_group: bool = ..., group: _Optional[int] = ..., leader_hint: _Optional[str] = ..., leader_address: _Optional[str] = ..., epoch: _Optional[int] = ..., retry_after_ms: _Optional[int] = ..., has_ordinal: bool = ..., ordinal: _Optional[int] = ...) -> None: ...
+
+class Feed(_message.Message):
+    __slots__ = ["id", "retention_bytes", "retention_ms"]
+    ID_FIELD_NUMBER: _ClassVar[int]
+    RETENTION_BYTES_FIELD_NUMBER: _ClassVar[int]
+    RETENTION_MS_FIELD_NUMBER: _ClassVar[int]
+    id: int
+    retention_bytes: int
+    retention_ms: int
+    def __init__(self, id: _Optional[int] = ..., retention_ms: _Optional[int] = ..., retention_bytes: _Optional[int] = ...) -> None: ...
 
 class Range(_message.Message):
     __slots__ = ["hi", "lo"]
