@@ -204,6 +204,7 @@ func (m *Machine) applyDeclare(ds []state.Declaration, out *Outcome) error {
 	failpoint.Hit("raftfsm.declare.families-made")
 	m.decls = decls
 	m.core.generation++
+	m.followDeclarations()
 	return nil
 }
 
@@ -252,6 +253,7 @@ func (m *Machine) applyDrop(index uint64, ids []engine.FamilyID) {
 	}
 	m.decls = decls
 	m.core.generation++
+	m.followDeclarations()
 }
 
 func (m *Machine) applyWrite(c *Command, out *Outcome) error {
@@ -280,7 +282,13 @@ func (m *Machine) execute(r *Request, ms []Mutation) (decided, error) {
 	refused := func(e *base.Error) (decided, error) {
 		return decided{sequence: m.core.sequence, barrier: m.core.barrier, err: e}, nil
 	}
+	m.feeds.begin()
 	if e := checkContent(m.decls, r); e != nil {
+		return refused(e)
+	}
+	if e, err := m.admitOwner(r, ms); err != nil {
+		return decided{}, err
+	} else if e != nil {
 		return refused(e)
 	}
 	for i := range r.Preconditions {
@@ -305,6 +313,8 @@ func (m *Machine) execute(r *Request, ms []Mutation) (decided, error) {
 			return refused(refusal(err, int(ms[i].Ordinal), fmt.Sprintf("mutations[%d]", ms[i].Ordinal)))
 		}
 	}
+	m.writeChanges()
+	m.advanceOwner(r, ms)
 	d := decided{barrier: m.core.barrier}
 	if len(ms) > 0 {
 		d.first = m.core.sequence + 1
@@ -314,6 +324,9 @@ func (m *Machine) execute(r *Request, ms []Mutation) (decided, error) {
 		m.hashes.apply(ms[i].Group, m.core.sequence, ms[i].raw)
 		if ms[i].Op == state.OpWatermark {
 			m.advanceWatermark(m.decls[ms[i].State].Keyspace, ms[i].Timestamp)
+		}
+		if ms[i].Op == state.OpTimerSet {
+			m.news.note(ms[i].State)
 		}
 	}
 	d.sequence = m.core.sequence

@@ -70,7 +70,7 @@ func checkContent(decls declarations, r *Request) *base.Error {
 			return undeclared(mu.State, int(mu.Ordinal), fmt.Sprintf("mutations[%d].state", mu.Ordinal))
 		}
 	}
-	return nil
+	return checkClaim(decls, r)
 }
 
 // checkStatic refuses what engine/state refuses without reading the store; at
@@ -99,6 +99,9 @@ func undeclared(id engine.FamilyID, ordinal int, field string) *base.Error {
 // extent is the request's size in bytes of keys and values, and its number of
 // elements, entries and sources.
 func (r *Request) extent() (bytes, items int) {
+	for _, p := range r.Ownership.Positions {
+		bytes, items = bytes+len(p), items+1
+	}
 	for i := range r.Preconditions {
 		p := &r.Preconditions[i]
 		bytes += len(p.Key) + len(p.Namespace.Bytes) + len(p.UserKey) + len(p.Bytes)

@@ -6,6 +6,7 @@ import (
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/engine/state"
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/state/owner"
 	"github.com/keelstate/keelstate/keygroup"
 )
 
@@ -148,6 +149,10 @@ type Command struct {
 type Mutation struct {
 	Ordinal uint32
 	state.Mutation
+	// In a request with ownership, Follows is the step that the mutation's key group must be
+	// at, and Position an index in its positions.
+	Follows  uint64
+	Position uint32
 
 	// raw is the encoded mutation without its ordinal, for the op hash; nil if
 	// the mutation was not decoded.
@@ -172,6 +177,8 @@ type Request struct {
 	Preconditions []state.Precondition
 	// Mutations have strictly ascending ordinals.
 	Mutations []Mutation
+	// Ownership, if it names a job, makes the mutations conditional. It needs cluster version 4.
+	Ownership owner.Claim
 
 	// size is the encoded size if the request was decoded, 0 otherwise.
 	size int
@@ -180,9 +187,12 @@ type Request struct {
 // indivisible says that the request must be decided as a whole.
 func (r *Request) indivisible() bool { return r.Atomic || len(r.Preconditions) > 0 }
 
-// States yields the state of each precondition and mutation.
+// States yields the job, if there is one, and the state of each precondition and mutation.
 func (r *Request) States() iter.Seq[engine.FamilyID] {
 	return func(yield func(engine.FamilyID) bool) {
+		if r.Ownership.Job != 0 && !yield(r.job()) {
+			return
+		}
 		for i := range r.Preconditions {
 			if !yield(r.Preconditions[i].State) {
 				return

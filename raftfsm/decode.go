@@ -207,7 +207,7 @@ func DecodeRequest(b []byte) (*Request, error) {
 
 func (c *Command) readRequest(r *reader, q *Request) {
 	flags := r.u8("request flags")
-	if flags&^(requestAtomic|requestSession) != 0 {
+	if flags&^(requestAtomic|requestSession|requestOwned) != 0 {
 		r.unknown("request flags", uint64(flags))
 	}
 	q.Atomic = flags&requestAtomic != 0
@@ -221,6 +221,10 @@ func (c *Command) readRequest(r *reader, q *Request) {
 		q.Seq, q.Prev, q.Floor = r.uvarint("seq"), r.uvarint("prev"), r.uvarint("floor")
 	}
 	q.BarrierSeen = r.uvarint("barrier")
+	owned := flags&requestOwned != 0
+	if owned {
+		q.Ownership = c.readClaim(r)
+	}
 
 	first := len(c.preconditions)
 	for n := r.count("preconditions", MaxCommandMutations-first); n > 0 && r.err == nil; n-- {
@@ -238,7 +242,11 @@ func (c *Command) readRequest(r *reader, q *Request) {
 		}
 		next = ordinal + 1
 		c.mutations = append(c.mutations, Mutation{Ordinal: uint32(ordinal)})
-		c.readMutation(r, &c.mutations[len(c.mutations)-1])
+		m := &c.mutations[len(c.mutations)-1]
+		if owned {
+			m.Follows, m.Position = r.uvarint("follows"), r.u32("position")
+		}
+		c.readMutation(r, m)
 	}
 	q.Mutations = c.mutations[first:len(c.mutations):len(c.mutations)]
 }
@@ -298,13 +306,14 @@ func (c *Command) readMutation(r *reader, m *Mutation) {
 	}
 	m.State, m.Group, m.Key, m.Namespace = t.state, t.group, t.key, t.ns
 	switch m.Op {
-	case state.OpClear, state.OpWatermark:
-	case state.OpValuePut, state.OpMergeAccumulator:
+	case state.OpClear, state.OpWatermark, state.OpAdvance:
+	case state.OpValuePut, state.OpMergeAccumulator, state.OpListDropFirst, state.OpListKeepLast,
+		state.OpTimerSet, state.OpTimerDelete, state.OpTimerConsume, state.OpAcquire, state.OpFeedTrim:
 		m.Value = r.bytes("value")
 	case state.OpJoin, state.OpJoinHashed:
 		m.Value = r.bytes("ticket")
 		fallthrough
-	case state.OpListAdd, state.OpListUpdate, state.OpAdd:
+	case state.OpListAdd, state.OpListUpdate, state.OpAdd, state.OpMapRemoveRange:
 		first := len(c.elements)
 		for n := r.count("elements", c.items()); n > 0 && r.err == nil; n-- {
 			c.elements = append(c.elements, r.optional("element"))

@@ -18,6 +18,7 @@ const (
 
 	requestAtomic  byte = 0x01
 	requestSession byte = 0x02
+	requestOwned   byte = 0x04
 
 	// Flags of mutations and preconditions.
 	hasNamespace byte = 0x01
@@ -161,6 +162,10 @@ func AppendRequest(dst []byte, r *Request) ([]byte, error) {
 	if r.Session != 0 {
 		flags |= requestSession
 	}
+	owned := r.Ownership.Job != 0
+	if owned {
+		flags |= requestOwned
+	}
 	dst = append(dst, flags)
 	dst = binary.AppendUvarint(dst, uint64(r.Incarnation))
 	dst = binary.AppendUvarint(dst, uint64(r.Epoch))
@@ -171,6 +176,9 @@ func AppendRequest(dst []byte, r *Request) ([]byte, error) {
 		dst = binary.AppendUvarint(dst, r.Floor)
 	}
 	dst = binary.AppendUvarint(dst, r.BarrierSeen)
+	if owned {
+		dst = appendClaim(dst, &r.Ownership)
+	}
 	dst = binary.AppendUvarint(dst, uint64(len(r.Preconditions)))
 	var err error
 	for i := range r.Preconditions {
@@ -187,6 +195,9 @@ func AppendRequest(dst []byte, r *Request) ([]byte, error) {
 		}
 		dst = binary.AppendUvarint(dst, uint64(m.Ordinal-next))
 		next = m.Ordinal + 1
+		if owned {
+			dst = binary.AppendUvarint(binary.AppendUvarint(dst, m.Follows), uint64(m.Position))
+		}
 		if dst, err = appendMutation(dst, &m.Mutation); err != nil {
 			return dst[:start], base.Invalid(fmt.Sprintf("mutations[%d].op", i), "use a known operation")
 		}
@@ -242,13 +253,14 @@ func appendMutation(dst []byte, m *state.Mutation) ([]byte, error) {
 		dst = binary.AppendUvarint(dst, m.Timestamp)
 	}
 	switch m.Op {
-	case state.OpClear, state.OpWatermark:
-	case state.OpValuePut, state.OpMergeAccumulator:
+	case state.OpClear, state.OpWatermark, state.OpAdvance:
+	case state.OpValuePut, state.OpMergeAccumulator, state.OpListDropFirst, state.OpListKeepLast,
+		state.OpTimerSet, state.OpTimerDelete, state.OpTimerConsume, state.OpAcquire, state.OpFeedTrim:
 		dst = appendBytes(dst, m.Value)
 	case state.OpJoin, state.OpJoinHashed:
 		dst = appendBytes(dst, m.Value)
 		fallthrough
-	case state.OpListAdd, state.OpListUpdate, state.OpAdd:
+	case state.OpListAdd, state.OpListUpdate, state.OpAdd, state.OpMapRemoveRange:
 		dst = binary.AppendUvarint(dst, uint64(len(m.Elements)))
 		for _, e := range m.Elements {
 			dst = appendOptional(dst, e, e != nil)

@@ -17,6 +17,7 @@ import (
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/engine/state"
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/state/owner"
 	"github.com/keelstate/keelstate/keygroup"
 	"github.com/keelstate/keelstate/raftfsm"
 )
@@ -63,7 +64,20 @@ func samples(t failer) []sample {
 	plain := request(put("x", "y"))
 	timed, expiring := put("x", "y"), testDeclarations()[:2]
 	timed.Timestamp, expiring[1].TTL = 1<<41, state.TTL{Version: 2, Ms: 10_000, EventTime: true, IdleMs: 500}
+	owned := request(
+		state.Mutation{State: mapID, Op: state.OpMapRemoveRange, Key: []byte("k"), Elements: state.KeyRange{Lower: []byte("a")}.Elements()},
+		state.Mutation{State: listID, Op: state.OpListDropFirst, Key: []byte("k"), Value: state.CountValue(3)},
+		state.Mutation{State: listID, Op: state.OpListKeepLast, Key: []byte("k"), Value: state.CountValue(300)},
+		state.Mutation{State: 8, Op: state.OpTimerSet, Key: []byte("k"), Value: state.TimerValue(1<<41, 0)},
+		state.Mutation{State: 8, Op: state.OpTimerDelete, Key: []byte("k"), Value: state.TimerValue(0, 0)},
+		state.Mutation{State: 8, Op: state.OpTimerConsume, Key: []byte("k"), Value: state.TimerValue(5, 77)},
+		state.Mutation{State: 7, Op: state.OpAcquire, Group: 2, Value: []byte("label")},
+		state.Mutation{State: 7, Op: state.OpAdvance, Group: 3})
+	owned.Ownership = owner.Claim{Job: 7, Worker: 0x0102030405060708, Token: 4, Step: 300, Positions: [][]byte{[]byte("p"), {}}}
+	owned.Mutations[1].Follows, owned.Mutations[1].Position = 299, 1
 	return []sample{
+		{"write-owned", encodeWrite(t, 1, 2, owned)},
+		{"write-feed-trim", encodeWrite(t, 1, 2, request(state.Mutation{State: 9, Op: state.OpFeedTrim, Group: 3, Value: []byte{0, 0, 0, 0, 0, 0, 1, 2}}))},
 		{"init", raftfsm.AppendInit(nil, raftfsm.Init{Group: 3, Range: keygroup.Range{Lo: 16, Hi: 300}, M: 1024, Epoch: 5, Birth: ^base.Birth(0), Incarnation: 2, Sequence: 77, ClockMs: 1 << 41})},
 		{"write", encodeWrite(t, 123456789, 42, full, plain)},
 		{"write-empty", raftfsm.AppendWrite(nil, 0, 0)},
@@ -207,10 +221,17 @@ func describe(c *raftfsm.Command) string {
 		}
 		for _, m := range r.Mutations {
 			fmt.Fprintf(&b, "  %d %+v\n", m.Ordinal, m.Mutation)
+			if r.Ownership.Job != 0 {
+				fmt.Fprintf(&b, "    follows=%d position=%d\n", m.Follows, m.Position)
+			}
+		}
+		if r.Ownership.Job != 0 {
+			fmt.Fprintf(&b, "  ownership %+v\n", r.Ownership)
 		}
 	}
 	var none state.Declaration // optional fields are shown only when they are set
-	return strings.NewReplacer(fmt.Sprintf(" TTL:%+v", none.TTL), "", fmt.Sprintf(" Expiry:%+v", none.Expiry), "", " Timestamp:0", "", " Schema:", "").Replace(b.String())
+	return strings.NewReplacer(fmt.Sprintf(" TTL:%+v", none.TTL), "", fmt.Sprintf(" Expiry:%+v", none.Expiry), "", fmt.Sprintf(" Feed:%+v", none.Feed), "",
+		" Timestamp:0", "", " Schema:", "").Replace(b.String())
 }
 
 func TestEveryCommandHasOneEncoding(t *testing.T) {

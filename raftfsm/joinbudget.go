@@ -10,6 +10,9 @@ import (
 // share a budget. The first one always fits.
 func (m *Machine) applyMutation(mu *state.Mutation, stamp state.Stamp) error {
 	d := &m.decls[mu.State].Declaration
+	if f := m.feeds.of(mu.State); f != nil {
+		return m.applyWatched(f, d, mu, stamp)
+	}
 	if !mu.Op.IsJoin() {
 		return m.layout.Apply(m.tx, d, mu, stamp)
 	}

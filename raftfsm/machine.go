@@ -93,6 +93,7 @@ type Machine struct {
 	scratch  []byte
 	counts   counts // since the last commit
 	joined   int    // bytes that the joins of this entry have written
+	owners   ownerTable
 	// advanced says that entries were applied since the last commit.
 	advanced bool
 	// undropped counts tombstones whose family still exists.
@@ -108,6 +109,8 @@ type Machine struct {
 	waits   waitList
 	reclaim reclaimer
 	tail    atomic.Pointer[Tail]
+	feeds   feeds
+	news    news
 
 	mu struct {
 		sync.Mutex
@@ -159,6 +162,9 @@ func (m *Machine) adopt(store engine.Store, released func(engine.Store)) error {
 	}
 	m.tx = engine.NewTxn(store, m.mergeKind)
 	m.advanced = false
+	m.owners = ownerTable{}
+	m.feeds.bySource.Store(nil)
+	m.followDeclarations()
 	m.durable.Store(durable)
 	m.mu.Lock()
 	m.mu.ref = &storeRef{store: store, refs: 1, released: released, views: &viewGeneration{}}
@@ -166,6 +172,7 @@ func (m *Machine) adopt(store engine.Store, released func(engine.Store)) error {
 	m.mu.Unlock()
 	m.publish(ref)
 	m.writing.Add(1)
+	m.news.wakeAll(m.core.sequence)
 	return nil
 }
 
@@ -252,6 +259,7 @@ func (m *Machine) commit() error {
 		return nil
 	}
 	b := m.tx.Batch()
+	m.flushOwners(b)
 	m.sessions.flush(func(s *session) {
 		m.scratch = appendSessionKey(m.scratch[:0], s.id, s.rng)
 		b.Delete(engine.MetaFamily, m.scratch)
@@ -291,6 +299,7 @@ func (m *Machine) commit() error {
 	m.tx.Reset(ref.store)
 	m.advanced = false
 	m.waits.wake(m.core.appliedIndex)
+	m.news.publish(m.core.sequence)
 	return nil
 }
 

@@ -58,6 +58,7 @@ func (m *Machine) narrow(keep, gone keygroup.Range, epoch base.Epoch, index uint
 	copy(hashes.hash, m.hashes.hash[keep.Lo-m.core.rng.Lo:])
 	m.hashes = hashes
 	m.sessions.clip(keep)
+	m.owners = ownerTable{}
 	m.core.rng, m.core.epoch, m.core.reshape.index = keep, epoch, index
 }
 

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"encoding/binary"
 	"fmt"
 
 	"github.com/keelstate/keelstate/engine"
@@ -79,6 +80,15 @@ func (l Layout) apply(tx *engine.Txn, d *Declaration, m *Mutation, st Stamp) err
 		return applyJoin(tx, d, cell, m, st)
 	case OpBranch:
 		return l.applyBranchCall(tx, cell, m, st)
+	case OpMapRemoveRange:
+		lo, hi := removedRange(m).within(cell)
+		return removeBetween(tx, d, lo, hi)
+	case OpListDropFirst, OpListKeepLast:
+		return trimList(tx, d, cell, m, st.ClockMs)
+	case OpTimerSet, OpTimerDelete, OpTimerConsume:
+		return l.applyTimer(tx, d, m, st)
+	case OpFeedTrim:
+		return l.FeedLog(d.ID, m.Group).trim(tx, binary.BigEndian.Uint64(m.Value))
 	case OpMergeNamespaces:
 		if d.Kind == KindList {
 			return l.mergeLists(tx, d, cell, m, st)
@@ -106,13 +116,17 @@ func (l Layout) clear(tx *engine.Txn, d *Declaration, cell []byte) error {
 		tx.Delete(d.ID, cell)
 		return nil
 	}
-	hi := prefixEnd(cell)
-	it := tx.Scan(d.ID, cell, hi, engine.ScanOptions{KeysOnly: true, Limit: clearPointLimit + 1})
+	return removeBetween(tx, d, cell, prefixEnd(cell))
+}
+
+// removeBetween removes the entries in [lo, hi).
+func removeBetween(tx *engine.Txn, d *Declaration, lo, hi []byte) error {
+	it := tx.Scan(d.ID, lo, hi, engine.ScanOptions{KeysOnly: true, Limit: clearPointLimit + 1})
 	defer it.Close()
 	var keys [][]byte
 	for it.Next() {
 		if len(keys) == clearPointLimit {
-			tx.DeleteRange(d.ID, cell, hi)
+			tx.DeleteRange(d.ID, lo, hi)
 			return nil
 		}
 		keys = append(keys, append([]byte(nil), it.Key()...))

@@ -37,7 +37,7 @@ const (
 func (l Layout) FamilyOptions(d *Declaration) engine.FamilyOptions {
 	o := engine.FamilyOptions{Use: engine.UsePoint, GroupWidth: keygroup.PrefixLen(l.M)}
 	switch d.Kind {
-	case KindList, KindMap, KindBranched:
+	case KindList, KindMap, KindBranched, KindJob, KindEventTimers, KindProcessingTimers, KindFeed:
 		o.Use = engine.UseScanned
 	case KindReducing, KindAggregating:
 		if f, err := functionOf(d); err == nil {

@@ -28,6 +28,9 @@ func (l Layout) Read(r engine.Reader, d *Declaration, q *Query) (Answer, error) 
 		}
 		return answerPoint(d, q, raw)
 	}
+	if q.Groups != nil {
+		return l.readGroups(r, d, q)
+	}
 	if d.Kind == KindBranched {
 		return l.readBranched(r, q, key)
 	}
@@ -45,7 +48,7 @@ func (l Layout) pointKey(d *Declaration, q *Query) ([]byte, bool) {
 	switch {
 	case d.Kind == KindMap && (q.Kind == QueryGet || q.Kind == QueryContains):
 		return appendPart(cell, q.UserKey), true
-	case d.Kind == KindMap || d.Kind == KindList || d.Kind == KindBranched:
+	case d.Kind == KindMap || d.Kind == KindList || d.Kind == KindBranched || q.Groups != nil:
 		return cell, false
 	}
 	return cell, true
@@ -129,16 +132,13 @@ func (l Layout) ReadMany(r engine.Reader, requests []ReadRequest) ([]Answer, []e
 
 // readPage reads a page of the list or map under cell.
 func (l Layout) readPage(r engine.Reader, d *Declaration, q *Query, cell []byte) (Answer, error) {
-	lo := cell
-	if len(q.Cursor) > 0 {
-		var err error
-		if lo, err = l.pageStart(d, q.Cursor, cell); err != nil {
-			return Answer{}, err
-		}
+	lo, hi, err := l.pageBounds(d, q, cell)
+	if err != nil {
+		return Answer{}, err
 	}
 	budget := newBudget(q.Limit, q.PageBytes)
 	keysOnly := q.KeysOnly && d.Kind == KindMap
-	it := r.Scan(d.ID, lo, prefixEnd(cell), engine.ScanOptions{KeysOnly: keysOnly, Limit: budget.limit + 1})
+	it := r.Scan(d.ID, lo, hi, engine.ScanOptions{KeysOnly: keysOnly, Limit: budget.limit + 1, Reverse: q.Reverse})
 	defer it.Close()
 	var a Answer
 	for it.Next() {

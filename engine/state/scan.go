@@ -48,6 +48,12 @@ func (l Layout) Scan(r engine.Reader, d *Declaration, q *ScanQuery) (items []Sca
 	if d.Kind == KindBranched || q.Holders {
 		return l.scanHolders(r, d, q)
 	}
+	if d.Kind.IsTimers() {
+		return l.scanTimers(r, d, q)
+	}
+	if d.Kind >= KindJob {
+		return nil, nil, notByKey(d, "state")
+	}
 	lo, hi := l.GroupBounds(q.Range)
 	if len(q.Cursor) > 0 {
 		if lo, err = l.scanStart(d, q); err != nil {
@@ -80,6 +86,9 @@ func (l Layout) Scan(r engine.Reader, d *Declaration, q *ScanQuery) (items []Sca
 		size := len(item.Key) + len(item.Namespace.Bytes) + len(item.Entry.UserKey) + len(item.Entry.Value)
 		if !budget.take(size) {
 			return items, last, nil
+		}
+		if q.Expiry && !q.KeysOnly {
+			item.Expires = d.expires(engine.Timestamp(w.it.Value()))
 		}
 		items = append(items, item)
 		w.taken(cellLen)
@@ -269,6 +278,9 @@ func (l Layout) count(r engine.Reader, d *Declaration, rng keygroup.Range, limit
 	}
 	if d.Kind == KindBranched {
 		return 0, notForBranched("state")
+	}
+	if d.Kind >= KindJob {
+		return 0, notByKey(d, "state")
 	}
 	lo, hi := l.GroupBounds(rng)
 	w := l.newWalk(r, d, q, lo, hi)

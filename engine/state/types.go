@@ -2,6 +2,7 @@ package state
 
 import (
 	"github.com/keelstate/keelstate/engine"
+	"github.com/keelstate/keelstate/internal/state/feed"
 	"github.com/keelstate/keelstate/internal/state/ttl"
 	"github.com/keelstate/keelstate/keygroup"
 )
@@ -17,6 +18,13 @@ const (
 	KindAggregating Kind = 5
 	// KindBranched has versions that share their rows. It needs cluster version 4.
 	KindBranched Kind = 6
+	// KindJob has the owner and position of each key group. It and the kinds below are stored
+	// by key group and need cluster version 4.
+	KindJob              Kind = 7
+	KindEventTimers      Kind = 8
+	KindProcessingTimers Kind = 9
+	// KindFeed has the changes of the state that its Function names. Clients do not see it.
+	KindFeed Kind = 10
 )
 
 // Declaration is a declared state as the shards know it. Its ID is unique in
@@ -42,6 +50,8 @@ type Declaration struct {
 	TTL TTL
 	// Expiry is kept by each shard for itself, and is zero elsewhere.
 	Expiry ttl.Progress
+	// Feed is how clients see the state of KindFeed that belongs to this one; in shards it is zero.
+	Feed feed.Settings
 }
 
 // Op is what a mutation does. The numbers are part of the command format.
@@ -73,6 +83,21 @@ const (
 	// OpBranch makes the call in Value on a partition of a branched state
 	// (docs/formats/branched-state.md). A write has Entries; a null one deletes its key.
 	OpBranch Op = 13
+	// OpMapRemoveRange removes the KeyRange in Elements. It and the rest need cluster version 4.
+	OpMapRemoveRange Op = 14
+	// These two have a CountValue.
+	OpListDropFirst Op = 15
+	OpListKeepLast  Op = 16
+	// These three have a TimerValue.
+	OpTimerSet     Op = 17
+	OpTimerDelete  Op = 18
+	OpTimerConsume Op = 19
+	// OpAcquire, with a label in Value, and OpAdvance name a key group of a job. The request's
+	// ownership gives them their effect, so Apply writes nothing.
+	OpAcquire Op = 20
+	OpAdvance Op = 21
+	// OpFeedTrim deletes a key group's changes up to the sequence in Value. Only leaders propose it.
+	OpFeedTrim Op = 22
 )
 
 // Namespace is a namespace of a key. The zero value is the void namespace,
@@ -171,6 +196,13 @@ const (
 	QueryBranchGet QueryKind = 6
 	// QueryBranchRange: a page of entries in order. Next is the Branch.From of the next page.
 	QueryBranchRange QueryKind = 7
+	// QueryRange is QueryPage with Range and Reverse.
+	QueryRange QueryKind = 8
+	// These have a GroupQuery and get a GroupAnswer. The watermark is in Answer.Timestamp.
+	QueryOwners    QueryKind = 9
+	QueryDueTimers QueryKind = 10
+	QueryChanges   QueryKind = 11
+	QueryWatermark QueryKind = 12
 )
 
 // Query is one point read, or one page of a list or map.
@@ -186,6 +218,9 @@ type Query struct {
 	PageBytes int    // 0 = the default
 	KeysOnly  bool   // Map pages: leave the values out
 	Branch    *BranchQuery
+	Range     KeyRange
+	Reverse   bool
+	Groups    *GroupQuery
 }
 
 // Answer is the result of a Query.
@@ -200,6 +235,7 @@ type Answer struct {
 	Next []byte
 	// Timestamp is the event time plus 1, for QueryAccumulator with a TTL in event time.
 	Timestamp uint64
+	Groups    *GroupAnswer
 }
 
 // ScanQuery lists keys, or all entries, of a state over a range of key groups,
@@ -216,6 +252,8 @@ type ScanQuery struct {
 	PageBytes int
 	// Holders lists the branches and marks of a branched state, which has no other scan.
 	Holders bool
+	// Expiry asks for ScanItem.Expires.
+	Expiry bool
 }
 
 // ScanItem is one item of a scan. For a list Value is one element; for
@@ -226,4 +264,6 @@ type ScanItem struct {
 	Namespace Namespace
 	Entry     Entry   // UserKey is set for maps only
 	Holder    *Holder // in place of Entry, with ScanQuery.Holders
+	// Expires is when the item expires, in ms plus 1, or 0.
+	Expires uint64
 }

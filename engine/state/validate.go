@@ -19,7 +19,7 @@ const CodecVersion = 1
 
 var kindNames = [...]string{
 	KindValue: "value", KindList: "list", KindMap: "map", KindReducing: "reducing", KindAggregating: "aggregating",
-	KindBranched: "branched",
+	KindBranched: "branched", KindJob: "job", KindEventTimers: "event-timers", KindProcessingTimers: "processing-timers", KindFeed: "feed",
 }
 
 // String returns the name that ParseKind reads.
@@ -30,16 +30,16 @@ func (k Kind) String() string {
 	return fmt.Sprintf("kind(%d)", uint8(k))
 }
 
-func (k Kind) valid() bool { return k >= KindValue && k <= KindBranched }
+func (k Kind) valid() bool { return k >= KindValue && k <= KindFeed }
 
 // ParseKind reads the name of a kind; errors are base.ErrInvalid.
 func ParseKind(name string) (Kind, error) {
-	for k := KindValue; k <= KindBranched; k++ {
+	for k := KindValue; k <= KindFeed; k++ {
 		if kindNames[k] == name {
 			return k, nil
 		}
 	}
-	return 0, fmt.Errorf("%w: no kind %.40q (kinds: value, list, map, reducing, aggregating, branched)", base.ErrInvalid, name)
+	return 0, fmt.Errorf("%w: no kind %.40q (kinds: value, list, map, reducing, aggregating, branched, job, event-timers, processing-timers)", base.ErrInvalid, name)
 }
 
 // refuse builds the error of a field. cause is or wraps a sentinel.
@@ -64,7 +64,7 @@ func ValidateDeclaration(d *Declaration) error {
 		return err
 	}
 	if !d.Kind.valid() {
-		return base.Invalid("kind", "use value, list, map, reducing, aggregating or branched")
+		return base.Invalid("kind", "use value, list, map, reducing, aggregating, branched, job, event-timers or processing-timers")
 	}
 	if !d.KeyType.IsKey() {
 		return base.Invalid("key_type", "use string, int32, int64, bool, bytes or a tuple of them")
@@ -78,6 +78,9 @@ func ValidateDeclaration(d *Declaration) error {
 		return base.Invalid("value_type", "name a type")
 	case d.CodecVersion != CodecVersion:
 		return refuse(fmt.Errorf("codec version %d: %w", d.CodecVersion, base.ErrUnsupported), "codec_version", "use 1")
+	}
+	if d.Kind >= KindJob {
+		return validateGroupedDeclaration(d)
 	}
 	if d.Kind == KindBranched && d.Function == "" {
 		return validateBranchedDeclaration(d)
@@ -199,12 +202,18 @@ func (o Op) fits(k Kind) bool {
 	case OpValuePut:
 		return k == KindValue
 	case OpClear:
-		return k != KindBranched
+		return k < KindBranched
+	case OpTimerSet, OpTimerDelete, OpTimerConsume:
+		return k.IsTimers()
+	case OpAcquire, OpAdvance:
+		return k == KindJob
+	case OpFeedTrim:
+		return k == KindFeed
 	case OpBranch:
 		return k == KindBranched
-	case OpListAdd, OpListUpdate:
+	case OpListAdd, OpListUpdate, OpListDropFirst, OpListKeepLast:
 		return k == KindList
-	case OpMapPut, OpMapRemove, OpJoin, OpJoinHashed:
+	case OpMapPut, OpMapRemove, OpJoin, OpJoinHashed, OpMapRemoveRange:
 		return k == KindMap
 	case OpAdd, OpMergeAccumulator:
 		return k == KindReducing || k == KindAggregating
@@ -222,11 +231,17 @@ func (l Layout) ValidateMutation(d *Declaration, m *Mutation) error {
 	if m.Op == OpWatermark {
 		return validateWatermark(d, m)
 	}
-	if m.Op < OpValuePut || m.Op > OpBranch {
+	if m.Op < OpValuePut || m.Op > OpFeedTrim {
 		return base.Invalid("op", "unknown operation")
+	}
+	if d.Kind >= KindJob && !m.Op.fits(d.Kind) {
+		return notByKey(d, "op")
 	}
 	if err := checkOp(d, m.Op); err != nil {
 		return err
+	}
+	if m.Op.OfGroup() {
+		return l.validateGroupMutation(d, m)
 	}
 	if err := l.validateCell(d, m.State, m.Group, m.Key, m.Namespace); err != nil {
 		return err
@@ -249,8 +264,16 @@ func (l Layout) ValidateMutation(d *Declaration, m *Mutation) error {
 		return validateJoin(d, m)
 	case OpBranch:
 		return validateBranchCall(m)
+	case OpMapRemoveRange, OpListDropFirst, OpListKeepLast:
+		return validateRemoval(d, m)
+	case OpTimerSet, OpTimerDelete, OpTimerConsume:
+		return validateTimer(m)
 	}
 	return nil
+}
+
+func (o Op) hasValue() bool {
+	return o == OpValuePut || o >= OpJoin && o != OpMapRemoveRange && o != OpAdvance
 }
 
 // checkUnused refuses fields that the operation does not have, so that a client
@@ -258,9 +281,9 @@ func (l Layout) ValidateMutation(d *Declaration, m *Mutation) error {
 func checkUnused(m *Mutation) error {
 	const hint = "the operation has no such field"
 	switch {
-	case len(m.Value) > 0 && m.Op != OpValuePut && !m.Op.IsJoin() && m.Op != OpMergeAccumulator && m.Op != OpBranch:
+	case len(m.Value) > 0 && !m.Op.hasValue():
 		return base.Invalid("value", hint)
-	case len(m.Elements) > 0 && m.Op != OpListAdd && m.Op != OpListUpdate && m.Op != OpAdd && !m.Op.IsJoin():
+	case len(m.Elements) > 0 && m.Op != OpListAdd && m.Op != OpListUpdate && m.Op != OpAdd && !m.Op.IsJoin() && m.Op != OpMapRemoveRange:
 		return base.Invalid("elements", hint)
 	case len(m.Entries) > 0 && m.Op != OpMapPut && m.Op != OpMapRemove && m.Op != OpBranch:
 		return base.Invalid("entries", hint)
@@ -369,6 +392,9 @@ func (l Layout) ValidatePrecondition(d *Declaration, p *Precondition) error {
 	if d.Kind == KindBranched {
 		return notForBranched("state")
 	}
+	if d.Kind >= KindJob {
+		return notByKey(d, "state")
+	}
 	if !p.HasUserKey && len(p.UserKey) > 0 {
 		return base.Invalid("user_key", "it is given but not marked as given")
 	}
@@ -397,7 +423,13 @@ func (l Layout) ValidatePrecondition(d *Declaration, p *Precondition) error {
 // ValidateQuery refuses whatever can be refused without the store. It is pure;
 // Read repeats it.
 func (l Layout) ValidateQuery(d *Declaration, q *Query) error {
+	if q.Kind.OfGroups() || q.Groups != nil || d.Kind >= KindJob {
+		return l.validateGroupQuery(d, q)
+	}
 	if err := l.validateCell(d, q.State, q.Group, q.Key, q.Namespace); err != nil {
+		return err
+	}
+	if err := validateRangeQuery(d, q); err != nil {
 		return err
 	}
 	if d.Kind == KindBranched || q.Kind.IsBranch() || q.Branch != nil {
@@ -413,7 +445,7 @@ func (l Layout) ValidateQuery(d *Declaration, q *Query) error {
 		fits = d.Kind == KindMap
 	case QueryIsEmpty:
 		fits = true
-	case QueryPage:
+	case QueryPage, QueryRange:
 		fits = paged
 	case QueryAccumulator:
 		fits = folded
@@ -430,7 +462,7 @@ func (l Layout) ValidateQuery(d *Declaration, q *Query) error {
 	} else if len(q.UserKey) > 0 {
 		return base.Invalid("user_key", "the query has no user key")
 	}
-	if q.Kind != QueryPage {
+	if q.Kind != QueryPage && q.Kind != QueryRange {
 		return nil
 	}
 	return validatePage(q.Limit, q.PageBytes)

@@ -24,6 +24,9 @@ func (p Progress) now(c *Config, clockMs uint64) uint64 {
 	return p.Watermark
 }
 
+// EventTime is the watermark as a timestamp, with what an idle limit has added.
+func (p Progress) EventTime(c *Config, clockMs uint64) uint64 { return p.now(c, clockMs) }
+
 // Horizon is the newest timestamp that is expired at the shard clock; 0 if none is.
 func (p Progress) Horizon(c *Config, clockMs uint64) uint64 {
 	if now := p.now(c, clockMs); c.Ms != 0 && now > c.Ms {

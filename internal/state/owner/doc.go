@@ -1,0 +1,11 @@
+// Package owner has the rules by which a worker owns a key group of a job, and the formats of
+// the stored record and of source offsets. docs/formats/ownership.md describes the bytes.
+//
+// It must not know stores, Raft or clocks. Clients use it too.
+//
+// Invariants:
+//
+//	OW1  Within an incarnation, a key group's token only rises, and each token has one worker.
+//	OW2  A write is admitted only for the record's worker, token and incarnation, at its step.
+//	OW3  Acquiring keeps the position, and repeating it changes nothing.
+package owner
