@@ -231,29 +231,23 @@ func (n *Node) declare(ctx context.Context, d state.Declaration, mayChange bool)
 	if d.Kind == state.KindMap {
 		want.UserKeyType = d.UserKeyType.String()
 	}
-	if d.Function != "" { // in its canonical form, so that equal functions compare equal
+	if d.Function != "" && d.Kind != state.KindFeed { // in its canonical form, so that equal functions compare equal
 		f, err := state.ParseFunction(d.Kind, d.ValueType, d.Function)
 		if err != nil {
 			return got, false, 0, err
 		}
 		want.Function = f.String()
 	}
-	var decl *meta.Declaration
-	rev, err = s.Update(ctx, func(v *meta.View) (txn broadcast.Txn, err error) {
-		txn, decl, created, err = meta.DeclareTxn(v, want, nil)
-		if err == nil && !mayChange && !meta.Empty(txn) {
-			return broadcast.Txn{}, base.ErrPermission
-		}
-		return txn, err
-	})
-	if err == nil && decl.TTL.Version > 1 && d.TTL != (state.TTL{}) {
-		err = n.spreadTTL(ctx, max(rev, decl.Revision))
+	out, err := s.Declare(ctx, want, d.Feed, mayChange)
+	if err == nil && (out.TTL.Version > 1 && d.TTL != (state.TTL{}) || d.Feed.On() && mayChange) {
+		err = n.spreadTTL(ctx, max(out.At, out.Revision))
 	}
 	if err != nil {
 		return got, false, 0, err
 	}
-	got, err = clientDeclaration(decl)
-	return got, created, rev, err
+	got, err = clientDeclaration(out.Declaration)
+	got.Feed = out.Feed
+	return got, out.Created, out.At, err
 }
 
 // clientDeclaration is the shards' declaration with the schema and its version.
@@ -302,10 +296,13 @@ func (n *Node) States(ctx context.Context, keyspace string) ([]state.Declaration
 	}
 	var out []state.Declaration
 	for _, d := range v.States() {
-		if keyspace != "" && d.Keyspace != keyspace {
+		if keyspace != "" && d.Keyspace != keyspace || d.Kind == state.KindFeed.String() {
 			continue
 		}
 		sd, err := clientDeclaration(d)
+		if err == nil {
+			sd.Feed, err = v.Feed(d)
+		}
 		if err != nil {
 			return nil, 0, err
 		}

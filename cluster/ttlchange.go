@@ -33,7 +33,7 @@ func (n *Node) spreadTTL(ctx context.Context, rev base.Revision) error {
 		}
 		if v, err = n.system.Load().Sync(ctx); err != nil {
 			return cmp.Or[error](failure, &base.Error{Cause: base.ErrOutcomeUnknown, Ordinal: -1, Hint: fmt.Sprintf(
-				"the TTL is recorded, but the shard map could not be confirmed (%v); declare it again", err)})
+				"the TTL or feed is recorded, but the shard map could not be confirmed (%v); declare it again", err)})
 		}
 		if !reshapes(before) && !reshapes(v) && slices.EqualFunc(before.Shards(), v.Shards(), func(a, b *meta.Shard) bool { return a.ID == b.ID && a.Epoch == b.Epoch }) {
 			return failure
@@ -59,7 +59,7 @@ func (n *Node) spreadTTLOver(ctx context.Context, v *meta.View, rev base.Revisio
 		g.Go(func() error {
 			if _, err := n.callExpiry(ctx, replica.Request{Group: s.ID, Revision: rev}); err != nil {
 				return &base.Error{Cause: base.ErrOutcomeUnknown, Group: &s.ID, Ordinal: -1, Hint: fmt.Sprintf(
-					"the TTL is recorded, but shard %s has not confirmed it (%v); declare it again when the shard has a leader", s.ID, err)}
+					"the TTL or feed is recorded, but shard %s has not confirmed it (%v); declare it again when the shard has a leader", s.ID, err)}
 			}
 			return nil
 		})

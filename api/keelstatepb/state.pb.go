@@ -1971,7 +1971,7 @@ type ReadRequest struct {
 	Replica          *ReplicaRead           `protobuf:"bytes,8,opt,name=replica,proto3" json:"replica,omitempty"`
 	// As in WriteRequest, but with any keys. Each shard is read at its own instant.
 	Route bool `protobuf:"varint,9,opt,name=route,proto3" json:"route,omitempty"`
-	// For State/Read with one query, DUE_TIMERS or CHANGES: wait up to so long, at most 10 s,
+	// For State/Read, not routed, with one query, DUE_TIMERS or CHANGES: wait up to so long, at most 10 s,
 	// until the answer has something. It may come back empty earlier.
 	WaitMs        uint32 `protobuf:"varint,10,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields

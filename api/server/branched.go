@@ -22,7 +22,7 @@ var branchActions = map[keelstatepb.MutationOp]branch.Action{
 // branchCall turns the operations on branched state into the one that the log has for them.
 func branchCall(to *raftfsm.Mutation, m *keelstatepb.Mutation) error {
 	w := m.GetBranch()
-	if m.GetOp() < keelstatepb.MutationOp_MUTATION_OP_BRANCH_OPEN {
+	if op := m.GetOp(); op < keelstatepb.MutationOp_MUTATION_OP_BRANCH_OPEN || op > keelstatepb.MutationOp_MUTATION_OP_BRANCH_CLOSE {
 		if w != nil {
 			return atMutation(m, base.Invalid("branch", "the operation has no such field"))
 		}

@@ -93,8 +93,8 @@ func declaration(w *keelstatepb.Declaration) (state.Declaration, error) {
 	case w.GetId() != 0:
 		return refuse(base.ErrInvalid, "id", "the cluster gives the id; leave it out")
 	case kind == keelstatepb.StateKind_STATE_KIND_UNSPECIFIED:
-		return refuse(base.ErrInvalid, "kind", "use value, list, map, reducing, aggregating or branched")
-	case kind < 0 || kind > keelstatepb.StateKind_STATE_KIND_BRANCHED:
+		return refuse(base.ErrInvalid, "kind", "use value, list, map, reducing, aggregating, branched, job, event_timers or processing_timers")
+	case kind < 0 || kind > keelstatepb.StateKind_STATE_KIND_PROCESSING_TIMERS:
 		return d, badEnum("declaration.kind", int32(kind))
 	case w.GetCodecVersion() > math.MaxUint16:
 		return refuse(base.ErrUnsupported, "codec_version", "use 1")
@@ -114,14 +114,16 @@ func declaration(w *keelstatepb.Declaration) (state.Declaration, error) {
 		}
 	}
 	var err error
-	d.TTL, err = requestedTTL(w)
+	if d.TTL, err = requestedTTL(w); err == nil {
+		d.Feed, err = requestedFeed(w)
+	}
 	return d, err
 }
 
 func wireDeclaration(d *state.Declaration) *keelstatepb.Declaration {
 	w := &keelstatepb.Declaration{Id: uint32(d.ID), Keyspace: d.Keyspace, Name: d.Name, Kind: keelstatepb.StateKind(d.Kind),
 		KeyType: d.KeyType.String(), ValueType: d.ValueType.String(), Function: d.Function, CodecVersion: uint32(d.CodecVersion),
-		TtlMs: d.TTL.Ms, TtlOptions: wireTTLOptions(&d.TTL), Schema: d.Schema}
+		TtlMs: d.TTL.Ms, TtlOptions: wireTTLOptions(&d.TTL), Schema: d.Schema, Feed: wireFeed(d.Feed)}
 	if d.UserKeyType.IsValid() {
 		w.UserKeyType = d.UserKeyType.String()
 	}
@@ -145,7 +147,7 @@ func (v *clusterService) ListStates(ctx context.Context, r *keelstatepb.ListStat
 	}
 	out := &keelstatepb.ListStatesResponse{Revision: uint64(rev)}
 	for i := range states {
-		if states[i].Kind != state.KindBranched || r.GetBranched() {
+		if k := states[i].Kind; k < state.KindBranched || k == state.KindBranched && r.GetBranched() || k > state.KindBranched && r.GetJobsAndTimers() {
 			out.Declarations = append(out.Declarations, wireDeclaration(&states[i]))
 		}
 	}

@@ -63,7 +63,10 @@ func writeRequest(w *keelstatepb.WriteRequest) (route cluster.Route, req *raftfs
 		Incarnation: route.Incarnation, Epoch: route.Epoch, Session: base.SessionID(w.GetSession()),
 		Seq: w.GetSequence(), Prev: w.GetPrevious(), Floor: w.GetFloor(), Atomic: w.GetAtomic(), BarrierSeen: w.GetBarrierSeen(),
 	}
-	size = 256
+	if req.Ownership, size, err = claim(w.GetOwnership()); err != nil {
+		return route, nil, 0, err
+	}
+	size += 256
 	if n := len(w.Preconditions); n > 0 {
 		req.Preconditions = make([]state.Precondition, n)
 	}
@@ -103,7 +106,7 @@ func precondition(to *state.Precondition, p *keelstatepb.Precondition, i int) er
 // backend's do.
 func mutation(to *raftfsm.Mutation, m *keelstatepb.Mutation) (size int, err error) {
 	op := m.GetOp()
-	if op < keelstatepb.MutationOp_MUTATION_OP_VALUE_PUT || op > keelstatepb.MutationOp_MUTATION_OP_BRANCH_CLOSE {
+	if op < keelstatepb.MutationOp_MUTATION_OP_VALUE_PUT || op > keelstatepb.MutationOp_MUTATION_OP_ADVANCE {
 		return 0, atMutation(m, badEnum("op", int32(op)))
 	}
 	if to.Timestamp, err = eventTimestamp(m); err != nil {
@@ -118,10 +121,13 @@ func mutation(to *raftfsm.Mutation, m *keelstatepb.Mutation) (size int, err erro
 	if err := branchCall(to, m); err != nil {
 		return 0, err
 	}
-	size = 192 + len(to.Key) + len(to.Namespace.Bytes) + len(to.Value)
 	if to.Elements, err = elements(m); err != nil {
 		return 0, err
 	}
+	if e := jobMutation(to, m); e != nil {
+		return 0, atMutation(m, e)
+	}
+	size = 192 + len(to.Key) + len(to.Namespace.Bytes) + len(to.Value)
 	for _, e := range to.Elements {
 		size += 24 + len(e)
 	}
@@ -226,7 +232,9 @@ const (
 )
 
 // paged reports whether page_bytes bounds the answer.
-func paged(k state.QueryKind) bool { return k == state.QueryPage || k.IsBranch() }
+func paged(k state.QueryKind) bool {
+	return k == state.QueryPage || k.IsBranch() || k >= state.QueryRange
+}
 
 func shrinkPages(queries []state.Query, pages int) {
 	share := max(pagesBytes/pages, 4<<10)
@@ -244,15 +252,23 @@ func shrinkPages(queries []state.Query, pages int) {
 
 func query(to *state.Query, q *keelstatepb.Query, i int) error {
 	kind := q.GetKind()
-	if kind < keelstatepb.QueryKind_QUERY_KIND_GET || kind > keelstatepb.QueryKind_QUERY_KIND_BRANCH_RANGE {
+	if kind < keelstatepb.QueryKind_QUERY_KIND_GET || kind > keelstatepb.QueryKind_QUERY_KIND_WATERMARK {
 		e := badEnum(fmt.Sprintf("queries[%d].kind", i), int32(kind))
 		e.Ordinal = i
 		return e
 	}
 	*to = state.Query{Kind: state.QueryKind(kind), Key: present(q.GetKey()), Namespace: namespace(q.GetNamespace()),
 		UserKey: q.GetUserKey(), Cursor: q.GetCursor(), Limit: clampInt(q.GetLimit()), PageBytes: clampInt(q.GetPageBytes()),
-		KeysOnly: q.GetKeysOnly(), Branch: branchQuery(q.GetBranch())}
+		KeysOnly: q.GetKeysOnly(), Branch: branchQuery(q.GetBranch()), Reverse: q.GetReverse()}
 	setID(&to.State, q.GetState())
+	var e *base.Error
+	if to.Range, e = keyRange(q.GetKeyRange()); e == nil {
+		to.Groups, e = groupQuery(q)
+	}
+	if e != nil {
+		e.Field, e.Ordinal = fmt.Sprintf("queries[%d].%s", i, e.Field), i
+		return e
+	}
 	return nil
 }
 
@@ -269,6 +285,9 @@ func wireAnswer(a *state.Answer) (*keelstatepb.Answer, int) {
 		out.EventTimeMs = &ms
 	}
 	size := 48 + len(a.Value) + len(a.Next)
+	if a.Groups != nil {
+		size += fillGroupAnswer(out, a.Groups)
+	}
 	for _, e := range a.Elements {
 		size += 8 + len(e)
 	}

@@ -56,8 +56,8 @@ func (s *Server) routeRead(ctx context.Context, c *connection, request *keelstat
 }
 
 func (s *Server) newRoutedRead(ctx context.Context, request *keelstatepb.ReadRequest) (*routedRead, error) {
-	if request.GetShard()|request.GetEpoch() != 0 || request.GetReplica() != nil {
-		return nil, base.Invalid("route", "a routed read goes to the leaders of its keys; leave out shard, epoch and replica")
+	if request.GetShard()|request.GetEpoch() != 0 || request.GetReplica() != nil || request.GetWaitMs() != 0 {
+		return nil, base.Invalid("route", "a routed read goes to the leaders of its keys; leave out shard, epoch, replica and wait_ms")
 	}
 	request.Route = false
 	if _, err := readRequest(request); err != nil {

@@ -41,7 +41,11 @@ func (s *Server) routeWrite(ctx context.Context, w *keelstatepb.WriteRequest) (*
 	}
 	defer writes.add(-size)
 
-	r, err := s.newRouter(ctx, base.SessionID(w.GetSession()), keys)
+	states := keys
+	if job := w.GetOwnership().GetJob(); job != 0 { // it is written too
+		states = append(slices.Clip(keys), &keelstatepb.Mutation{State: job})
+	}
+	r, err := s.newRouter(ctx, base.SessionID(w.GetSession()), states)
 	if err != nil {
 		return nil, err
 	}

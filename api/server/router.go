@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keelstate/keelstate/api/keelstatepb"
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster"
 	"github.com/keelstate/keelstate/internal/base"
@@ -79,6 +80,12 @@ func (r *router) groupOf(k stateKey, list string, i int) (uint32, error) {
 		return 0, &base.Error{Cause: base.ErrUndeclared, Field: fmt.Sprintf("%s[%d].state", list, i), Ordinal: i,
 			Hint: fmt.Sprintf("no state has id %d; Cluster/DeclareState and Cluster/ListStates return the ids", k.GetState())}
 	}
+	if g, field := namedGroup(k); field != "" {
+		if m := r.view.Cluster().KeyGroups; uint64(g) >= uint64(m) {
+			return 0, &base.Error{Cause: base.ErrInvalid, Field: fmt.Sprintf("%s[%d].%s", list, i, field), Ordinal: i, Hint: fmt.Sprintf("there are %d key groups", m)}
+		}
+		return g, nil
+	}
 	keyType, err := keygroup.ParseType(d.KeyType)
 	if err != nil {
 		return 0, err
@@ -88,6 +95,17 @@ func (r *router) groupOf(k stateKey, list string, i int) (uint32, error) {
 		return 0, &base.Error{Cause: base.ErrInvalid, Field: fmt.Sprintf("%s[%d].key", list, i), Ordinal: i, Hint: err.Error()}
 	}
 	return uint32(keygroup.GroupOf(hash, r.view.Cluster().KeyGroups)), nil
+}
+
+// namedGroup returns the key group that stands in place of a key, and its field if there is one.
+func namedGroup(k stateKey) (group uint32, field string) {
+	if m, ok := k.(*keelstatepb.Mutation); ok && m.KeyGroup != nil {
+		return m.GetKeyGroup(), "key_group"
+	}
+	if q, ok := k.(*keelstatepb.Query); ok && q.KeyGroups != nil {
+		return q.KeyGroups.GetLo(), "key_groups"
+	}
+	return 0, ""
 }
 
 func holds(s *meta.Shard, group uint32) bool { return uint32(s.Lo) <= group && group < uint32(s.Hi) }

@@ -136,6 +136,9 @@ func (s *Server) authorizeWrite(ctx context.Context, route cluster.Route, req *r
 		return nil
 	}
 	err := c.checkSession(uint64(req.Session))
+	if job := req.Ownership.Job; job != 0 && err == nil {
+		err = s.authorizeState(ctx, route, job, writers)
+	}
 	for i := 0; i < len(req.Preconditions) && err == nil; i++ {
 		err = s.authorizeState(ctx, route, uint32(req.Preconditions[i].State), readers)
 	}

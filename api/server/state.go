@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -86,7 +87,7 @@ func ended(ctx context.Context, doing string) error {
 // Read implements the State service.
 func (v *stateService) Read(ctx context.Context, r *keelstatepb.ReadRequest) (*keelstatepb.ReadResult, error) {
 	c := v.s.connectionOf(ctx)
-	read := v.s.read
+	read := v.s.readWaiting
 	if r.GetRoute() {
 		read = v.s.routeRead
 	}
@@ -171,39 +172,48 @@ func (r *readRoom) reserve(ctx context.Context, bytes int) error {
 
 // read answers one read. The caller then holds the returned bytes of c.answers.
 func (s *Server) read(ctx context.Context, c *connection, r *keelstatepb.ReadRequest) (*keelstatepb.ReadResult, int, error) {
+	if r.GetWaitMs() != 0 {
+		return nil, 0, base.Invalid("wait_ms", "a read in a stream or a routed one cannot wait; use State/Read at the shard's leader")
+	}
+	out, bytes, _, err := s.readReply(ctx, c, r)
+	return out, bytes, err
+}
+
+// readReply is read that also returns cluster.ReadReply.Await.
+func (s *Server) readReply(ctx context.Context, c *connection, r *keelstatepb.ReadRequest) (*keelstatepb.ReadResult, int, func(context.Context), error) {
 	req, err := readRequest(r)
 	if err == nil {
-		err = s.authorizeRead(ctx, req)
+		err = cmp.Or(s.authorizeRead(ctx, req), s.checkGroupRead(r))
 	}
 	if err != nil {
-		return nil, 0, err
+		return nil, 0, nil, err
 	}
 	room := readRoom{of: &c.answers}
 	defer room.release()
 	req.Room = room.grow
 	for want := expectedBytes(r); ; {
 		if err := room.reserve(ctx, want); err != nil {
-			return nil, 0, err
+			return nil, 0, nil, err
 		}
-		out, bytes, err := s.readOnce(ctx, req, r.GetTag())
+		reply, err := s.backend.Read(ctx, req)
 		if err != nil {
-			return nil, 0, err
+			return nil, 0, nil, err
+		}
+		out, bytes, err := s.readResult(ctx, req, reply, r.GetTag())
+		if err != nil {
+			return nil, 0, nil, err
 		}
 		if room.grow(bytes) == nil {
 			room.keep(bytes)
-			return out, bytes, nil
+			return out, bytes, reply.Await, nil
 		}
 		// Waiting with the answer in hand would exceed the budget: read it again.
 		want = bytes + bytes/16
 	}
 }
 
-// readOnce asks the backend and says how many bytes the result has.
-func (s *Server) readOnce(ctx context.Context, req *cluster.ReadRequest, tag uint64) (*keelstatepb.ReadResult, int, error) {
-	reply, err := s.backend.Read(ctx, req)
-	if err != nil {
-		return nil, 0, err
-	}
+// readResult converts the backend's reply and says how many bytes the result has.
+func (s *Server) readResult(ctx context.Context, req *cluster.ReadRequest, reply *cluster.ReadReply, tag uint64) (*keelstatepb.ReadResult, int, error) {
 	n := len(req.Queries)
 	if len(reply.Answers) != n || len(reply.Errs) != n {
 		return nil, 0, fmt.Errorf("%d answers and %d errors for %d queries: %w", len(reply.Answers), len(reply.Errs), n, base.ErrInternal)
@@ -215,6 +225,7 @@ func (s *Server) readOnce(ctx context.Context, req *cluster.ReadRequest, tag uin
 		out.Answers[i] = a
 		total += size
 	}
+	s.completePositions(req, out)
 	return out, total + 64, nil
 }
 
@@ -317,7 +328,7 @@ func scanRequest(r *keelstatepb.ScanRequest, quota *quota) (*cluster.ScanRequest
 		return req, nil
 	}
 	req.Query = state.ScanQuery{Filter: r.GetFilterNamespace(), KeysOnly: r.GetKeysOnly(), Cursor: r.GetCursor(),
-		Limit: limit, PageBytes: clampInt(r.GetPageBytes()), Holders: r.GetHolders()}
+		Limit: limit, PageBytes: clampInt(r.GetPageBytes()), Holders: r.GetHolders(), Expiry: r.GetExpiry()}
 	setID(&req.Query.State, r.GetState())
 	if req.Query.Filter {
 		req.Query.Namespace = namespace(r.GetNamespace())
@@ -335,6 +346,9 @@ func scanRequest(r *keelstatepb.ScanRequest, quota *quota) (*cluster.ScanRequest
 func (v *stateService) scan(ctx context.Context, r *keelstatepb.ScanRequest, stream grpc.ServerStreamingServer[keelstatepb.ScanPage]) error {
 	quota := newQuota(r.GetLimit())
 	req, err := scanRequest(r, &quota)
+	if err == nil {
+		err = narrowKeyScan(req.Key, r)
+	}
 	if err == nil {
 		err = v.s.authorizeState(ctx, req.Route, r.GetState(), readers)
 	}
@@ -410,7 +424,7 @@ func scanItems(items []state.ScanItem) []*keelstatepb.ScanItem {
 		if it.Holder != nil {
 			wire[i].Entry, wire[i].Holder = nil, wireHolder(it.Holder)
 		}
-		out[i] = &wire[i]
+		out[i], wire[i].ExpiresMs = &wire[i], wireExpiry(it.Expires)
 	}
 	return out
 }

@@ -14,6 +14,10 @@ func requireStateVersion(v *View, d *Declaration) error {
 	switch {
 	case d.Kind == "branched":
 		return v.RequireVersion(Version4, "branched state")
+	case d.Kind == "job":
+		return v.RequireVersion(Version4, "ownership of key groups")
+	case d.Kind == "event-timers" || d.Kind == "processing-timers":
+		return v.RequireVersion(Version4, "a set of timers")
 	case d.TTL != (ttl.Config{}):
 		return v.RequireVersion(VersionStateModel, "TTL")
 	case d.Schema != "":

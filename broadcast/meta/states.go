@@ -119,7 +119,7 @@ func differs(field, what, have, want string) error {
 	return conflict(field, fmt.Sprintf("%s was declared with %q, not %q; declare it as before, or use another name", what, have, want))
 }
 
-// DropTxn drops a state. Its number goes to the list of the dropped, until
+// DropTxn drops a state, with its change feed. Its number goes to the list of the dropped, until
 // PurgeDroppedTxn; its name may be declared again and gets a new number. The
 // keyspace and its key type stay. The error is base.ErrNotFound if there is none.
 func DropTxn(v *View, keyspace, name string) (broadcast.Txn, error) {
@@ -127,14 +127,23 @@ func DropTxn(v *View, keyspace, name string) (broadcast.Txn, error) {
 	if d == nil {
 		return broadcast.Txn{}, notFound("name", fmt.Sprintf("no state %q in keyspace %q", name, keyspace))
 	}
+	var b builder
+	b.dropState(v, d)
+	if f := v.feedState(d); f != nil {
+		b.dropState(v, f)
+	} else {
+		b.expectFeed(v, d)
+	}
+	return b.done()
+}
+
+func (b *builder) dropState(v *View, d *Declaration) {
 	gone := *d
 	gone.DroppedMs = max(v.Clock(), 1)
-	var b builder
-	key := nameKey(kindState, stateName(keyspace, name))
+	key := nameKey(kindState, stateName(d.Keyspace, d.Name))
 	b.expect(key, d.Revision)
 	b.delete(key)
 	b.replace(kindDropped, idKey(kindDropped, uint64(d.ID)), 0, gone)
-	return b.done()
 }
 
 // PurgeDroppedTxn forgets dropped states that every shard has dropped. Numbers

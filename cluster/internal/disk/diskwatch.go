@@ -245,6 +245,7 @@ func adds(req *raftfsm.Request) bool {
 	for i := range req.Mutations {
 		switch m := &req.Mutations[i].Mutation; {
 		case m.Op == state.OpClear, m.Op == state.OpMapRemove, m.Op == state.OpWatermark:
+		case m.Op >= state.OpMapRemoveRange && m.Op != state.OpTimerSet: // removals, and a job's record of fixed size
 		case m.Op == state.OpListUpdate && len(m.Elements) == 0: // a clear
 		case m.Op == state.OpBranch && branch.ActionOf(m.Value).Frees():
 		default:

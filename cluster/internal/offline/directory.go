@@ -233,7 +233,7 @@ func (r *Reader) declareUnknown(v *meta.View) error {
 	}
 	for _, p := range r.parts {
 		for _, d := range p.view.Declarations() {
-			if known[uint32(d.ID)] {
+			if known[uint32(d.ID)] || d.Kind == state.KindFeed {
 				continue
 			}
 			known[uint32(d.ID)] = true

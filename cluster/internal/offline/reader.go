@@ -15,6 +15,7 @@ import (
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/engine/state"
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/state/feed"
 	"github.com/keelstate/keelstate/internal/state/nonkeyed"
 	"github.com/keelstate/keelstate/keygroup"
 	"github.com/keelstate/keelstate/raftfsm"
@@ -126,11 +127,26 @@ func (r *Reader) declare(declared []*meta.Declaration, convert Convert) error {
 		if err != nil {
 			return err
 		}
-		if err := r.addState(s); err != nil {
+		if s.Kind == state.KindFeed {
+			err = r.addFeed(d)
+		} else {
+			err = r.addState(s)
+		}
+		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// addFeed makes a feed a setting of its source, which has a lower id.
+func (r *Reader) addFeed(d *meta.Declaration) (err error) {
+	for i := range r.States {
+		if uint32(r.States[i].ID) == feed.Source(d.Function) {
+			r.States[i].Feed, err = feed.ParseParams(d.ID, d.FunctionParams)
+		}
+	}
+	return err
 }
 
 func (r *Reader) addState(d state.Declaration) error {

@@ -65,6 +65,7 @@ func (r *Replica) check(v *meta.View) {
 	r.replaceBloatedSnapshot()
 	r.checkExpiry()
 	r.checkBranched()
+	r.checkFeeds(v)
 	r.checkTuning()
 	r.load.sample(r.machine.Header(), time.Now())
 	r.checkReshaping(v)
@@ -81,6 +82,7 @@ func (r *Replica) check(v *meta.View) {
 	}
 	polled := r.PollMembers()
 	r.steerClock(o, polled)
+	r.tickForTimers()
 	if err := r.forget(v); err != nil {
 		r.Logger.Debug("forgetting sessions", "error", err)
 	}

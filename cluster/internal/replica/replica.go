@@ -62,6 +62,7 @@ type Replica struct {
 	ticking  chan struct{}
 	cleanup  cleanup
 	sweeping sweeping
+	feeding  feeding
 	// keptBytes is the size of the log after the last snapshot.
 	keptBytes atomic.Uint64
 	// hashedAt is when a hash mark was last used; not set: no marks.

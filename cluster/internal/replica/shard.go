@@ -156,19 +156,24 @@ func (r *Replica) admit(ctx context.Context, route Route, req *raftfsm.Request) 
 	if err := r.fillGroups(req); err != nil {
 		return w, err
 	}
-	if err := r.stampWrite(req); err != nil {
+	if err := r.stampWrite(v, req); err != nil {
 		return w, err
 	}
 	if err := r.machine.CheckRequest(req); err != nil {
 		return w, err
 	}
 	w.Revision = v.Revision()
-	w.Mutations = len(req.Mutations) + len(req.Preconditions)
+	w.Mutations, w.Items = len(req.Mutations)+len(req.Preconditions), len(req.Ownership.Positions)
 	for i := range req.Mutations {
 		m := &req.Mutations[i]
 		w.Items += len(m.Elements) + len(m.Entries) + len(m.Sources)
 		if m.Op == state.OpMergeAccumulator {
 			if err := v.RequireVersion(meta.VersionRescale, "importing an accumulator"); err != nil {
+				return w, err
+			}
+		}
+		if m.Op >= state.OpMapRemoveRange {
+			if err := v.RequireVersion(meta.Version4, "removing a range or trimming a list"); err != nil {
 				return w, err
 			}
 		}
@@ -185,15 +190,12 @@ func (r *Replica) knows(v *meta.View, req *raftfsm.Request) bool {
 	if req.Session != 0 && !v.SessionAlive(req.Session) {
 		return false
 	}
-	for i := range req.Preconditions {
-		if v.StateByID(uint32(req.Preconditions[i].State)) == nil {
+	last := engine.MetaFamily
+	for id := range req.States() {
+		if (id != last || id == engine.MetaFamily) && v.StateByID(uint32(id)) == nil {
 			return false
 		}
-	}
-	for i := range req.Mutations {
-		if v.StateByID(uint32(req.Mutations[i].State)) == nil {
-			return false
-		}
+		last = id
 	}
 	return true
 }
@@ -201,6 +203,10 @@ func (r *Replica) knows(v *meta.View, req *raftfsm.Request) bool {
 // declaredStates refuses states that this copy of the metadata, which is at
 // least as new as the client's, does not have: never declared, or dropped.
 func declaredStates(v *meta.View, req *raftfsm.Request) error {
+	if job := req.Ownership.Job; job != 0 && v.StateByID(job) == nil {
+		return &base.Error{Cause: base.ErrUndeclared, Field: "ownership.job", Ordinal: -1,
+			Hint: fmt.Sprintf("no job has id %d; if it was dropped, its positions are gone, so stop this worker", job)}
+	}
 	for i := range req.Preconditions {
 		if id := req.Preconditions[i].State; v.StateByID(uint32(id)) == nil {
 			return fieldError(Undeclared(id), fmt.Sprintf("preconditions[%d]", i), i)
@@ -224,7 +230,7 @@ func Undeclared(id engine.FamilyID) error {
 // request names (W1), proposing the declarations that are missing.
 func (r *Replica) declare(ctx context.Context, v *meta.View, req *raftfsm.Request) error {
 	h := r.machine.Header()
-	if lacksAny(h, v, req) {
+	if lacksAny(h, v, req) || r.lacksFeed(h, v, req) {
 		return r.declareAll(ctx, v)
 	}
 	return nil
@@ -281,6 +287,12 @@ func (r *Replica) fillGroups(req *raftfsm.Request) error {
 		if m.Op == state.OpWatermark {
 			m.Group = h.Range.Lo
 			continue
+		}
+		if m.Op.OfGroup() && int(m.Group) < h.M {
+			continue
+		}
+		if m.Op.OfGroup() {
+			return fieldError(base.Invalid("key_group", fmt.Sprintf("use one below %d", h.M)), fmt.Sprintf("mutations[%d]", m.Ordinal), int(m.Ordinal))
 		}
 		g, err := groupOf(h, m.State, m.Key)
 		if err != nil {
@@ -376,7 +388,7 @@ func lacksAny(h *raftfsm.Header, v *meta.View, req *raftfsm.Request) bool {
 func (r *Replica) countWrites(req *raftfsm.Request) {
 	recorder, keyGroups := r.node.opts.Metrics.Activity, r.machine.Header().M
 	for i := range req.Mutations {
-		if m := &req.Mutations[i]; m.Op != state.OpWatermark {
+		if m := &req.Mutations[i]; m.Op != state.OpWatermark && !m.Op.OfGroup() {
 			recorder.Write(int(m.Group), keyGroups)
 		}
 	}
@@ -389,7 +401,7 @@ func (r *Replica) SubmitWouldWait(route Route, req *raftfsm.Request) bool {
 		return false
 	}
 	h := r.machine.Header()
-	if o := r.Office.Load(); lacksAny(h, v, req) || o != nil && !o.ClockPoll.Done.Load() && usesTTL(h, req) {
+	if o := r.Office.Load(); lacksAny(h, v, req) || r.lacksFeed(h, v, req) || o != nil && !o.ClockPoll.Done.Load() && r.needsClock(h, v, req) {
 		return true
 	}
 	return req.BarrierSeen > h.Barrier || v.Revision() < route.MetadataRevision && !r.knows(v, req)

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -83,11 +84,10 @@ func (r *Replica) answer(ctx context.Context, req *ReadRequest) (*ReadReply, err
 	failed := make([]error, len(req.Queries))
 	var expiry ttlRead
 	for i := range req.Queries {
-		failed[i] = r.declareForRead(ctx, req.Route, req.Queries[i].State)
+		failed[i] = r.prepareQuery(ctx, req.Route, &req.Queries[i], &expiry)
 		if failed[i] != nil && !errors.Is(failed[i], base.ErrUndeclared) {
 			return nil, failed[i]
 		}
-		expiry.names(r, req.Queries[i].State)
 	}
 	v, err := expiry.view(ctx, r, req.Route)
 	if err != nil {
@@ -133,6 +133,9 @@ func (r *Replica) answerFrom(ctx context.Context, v *raftfsm.ReadView, req *Read
 		_ = r.Suspect(err)
 	}
 	reply.Errs = failed
+	if len(queries) == 1 && failed[0] == nil {
+		reply.Await = r.awaiter(v.Header, queries[0], &reply.Answers[0])
+	}
 	return reply, nil
 }
 
@@ -201,6 +204,9 @@ func answerQueries(readMany func([]*state.Query) ([]state.Answer, []error), quer
 
 func answerBytes(a *state.Answer) int {
 	n := len(a.Value)
+	if a.Groups != nil {
+		n += a.Groups.Bytes
+	}
 	for _, e := range a.Elements {
 		n += len(e)
 	}
@@ -212,6 +218,12 @@ func answerBytes(a *state.Answer) int {
 
 // fillQuery computes the key group of a query.
 func fillQuery(h *raftfsm.Header, q *state.Query) error {
+	if q.Kind.OfGroups() {
+		if q.Group = h.Range.Lo; q.Groups != nil && int(q.Groups.Groups.Lo) < h.M {
+			q.Group = q.Groups.Groups.Lo
+		}
+		return nil // others are refused with the rest of the query
+	}
 	g, err := groupOf(h, q.State, q.Key)
 	if err != nil {
 		return err
@@ -241,15 +253,10 @@ func (r *Replica) Scan(ctx context.Context, req *ScanRequest) (*Scan, error) {
 }
 
 func (r *Replica) openScan(ctx context.Context, req *ScanRequest) (*Scan, error) {
-	id := req.Query.State
-	if req.Key != nil {
-		id = req.Key.State
-	}
-	if err := r.declareForRead(ctx, req.Route, id); err != nil {
+	expiry := &ttlRead{}
+	if err := r.prepareQuery(ctx, req.Route, cmp.Or(req.Key, &state.Query{State: req.Query.State}), expiry); err != nil {
 		return nil, err
 	}
-	expiry := &ttlRead{}
-	expiry.names(r, id)
 	v, err := expiry.view(ctx, r, req.Route)
 	if err != nil {
 		return nil, err

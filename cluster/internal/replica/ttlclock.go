@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
 	"github.com/keelstate/keelstate/engine/state"
 	"github.com/keelstate/keelstate/raftfsm"
@@ -27,11 +28,11 @@ func (r *Replica) ttlClock() (*raftgroup.LeaderClock, error) {
 
 // stampWrite sets the timestamps of a request's mutations. An event time is kept only
 // for states in event time, so nothing new is logged for states without a TTL.
-func (r *Replica) stampWrite(req *raftfsm.Request) error {
+func (r *Replica) stampWrite(v *meta.View, req *raftfsm.Request) error {
 	h := r.machine.Header()
 	var clock *raftgroup.LeaderClock
 	var wall time.Time
-	if usesTTL(h, req) {
+	if r.needsClock(h, v, req) {
 		var err error
 		if clock, err = r.ttlClock(); err != nil {
 			return err
@@ -53,9 +54,13 @@ func (r *Replica) stampWrite(req *raftfsm.Request) error {
 	return nil
 }
 
-func usesTTL(h *raftfsm.Header, req *raftfsm.Request) bool {
+// needsClock says whether the request may store the time, or be decided by it.
+func (r *Replica) needsClock(h *raftfsm.Header, v *meta.View, req *raftfsm.Request) bool {
+	if req.Ownership.Job != 0 || len(r.feeding.in(v)) > 0 {
+		return true
+	}
 	for id := range req.States() {
-		if d := h.Declaration(id); d != nil && d.TTL.Used() {
+		if d := h.Declaration(id); d != nil && (d.TTL.Used() || d.Kind == state.KindProcessingTimers) {
 			return true
 		}
 	}

@@ -71,6 +71,7 @@ func (r *Replica) proposeExpiry(ctx context.Context, action raftfsm.ExpiryAction
 type ttlRead struct {
 	states    map[engine.FamilyID]*readState
 	needsTick bool
+	atLeader  bool // although it names none
 	bytes     int
 }
 
@@ -97,7 +98,7 @@ func (t *ttlRead) names(r *Replica, id engine.FamilyID) {
 
 // view is replica.view with a shard clock that is fresh enough.
 func (t *ttlRead) view(ctx context.Context, r *Replica, route Route) (*raftfsm.ReadView, error) {
-	if t.states != nil { // ticks, refreshes and clean-ups are the leader's
+	if t.states != nil || t.atLeader { // ticks, refreshes and clean-ups are the leader's
 		route.Consistency.AnyReplica = false
 	}
 	if t.needsTick && r.Healthy() == nil {

@@ -11,14 +11,14 @@ import (
 
 // Splits and merges.
 
-// maxClockGapMs bounds how much a merge may advance a shard's clock, and so its TTLs.
+// maxClockGapMs bounds how much a merge may advance a shard's clock, and so its TTLs and timers.
 const maxClockGapMs = 5000
 
 // maxClosingGap is the largest lead that a shard's clock gives up by itself.
 const maxClosingGap = time.Minute
 
 func usesTTL(v *meta.View) bool {
-	return slices.ContainsFunc(v.States(), func(d *meta.Declaration) bool { return d.TTL.Used() })
+	return slices.ContainsFunc(v.States(), func(d *meta.Declaration) bool { return d.TTL.Used() || d.Kind == "processing-timers" })
 }
 
 func (p *planner) split() error {
@@ -66,7 +66,7 @@ func (p *planner) merge() error {
 			left.ID, left.Lo, left.Hi, right.ID, right.Lo, right.Hi)
 	}
 	if gap := (p.facts.Shards[left.ID].ClockAhead - p.facts.Shards[right.ID].ClockAhead).Abs(); gap > maxClosingGap && usesTTL(p.v) {
-		return refuse(base.ErrPrecondition, "shard", "the clocks of %s and %s differ by %v, so a merge would expire values early; merge other shards, "+
+		return refuse(base.ErrPrecondition, "shard", "the clocks of %s and %s differ by %v, so a merge would expire values or fire timers early; merge other shards, "+
 			`or see "Clocks that were far ahead" in docs/ttl.md`, left.ID, right.ID, gap.Round(time.Second))
 	}
 	stays, goes := left, right

@@ -1,6 +1,6 @@
-// Package sweeper is a shard leader's upkeep of branched state. It closes the branches of ended
-// sessions and incarnations, proposes sweeps, and counts marks. Apply decides everything again,
-// so a sweeper that is late or out of date costs only space.
+// Package sweeper is a shard leader's upkeep of branched state and change feeds. It closes the
+// branches of ended sessions and incarnations, proposes sweeps, counts marks, and trims feeds.
+// Apply decides everything again, so a sweeper that is late or out of date costs only space.
 //
 // It must not know Raft or the node.
 //

@@ -1,0 +1,89 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+
+	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/sweeper"
+	"github.com/keelstate/keelstate/engine"
+	"github.com/keelstate/keelstate/engine/state"
+	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/state/feed"
+	"github.com/keelstate/keelstate/raftfsm"
+)
+
+// feeding is a replica's part of change feeds.
+type feeding struct {
+	known     atomic.Pointer[knownFeeds]
+	retention sweeper.Retention
+	trimming  atomic.Bool
+}
+
+// knownFeeds are those of one revision of the metadata, in the order of their ids.
+type knownFeeds struct {
+	revision base.Revision
+	all      []feed.Settings
+}
+
+func (f *feeding) in(v *meta.View) []feed.Settings {
+	if k := f.known.Load(); k != nil && k.revision == v.Revision() {
+		return k.all
+	}
+	k := &knownFeeds{revision: v.Revision()}
+	for _, d := range v.States() {
+		if settings, err := v.Feed(d); err == nil && settings.On() { // listing the states reports the error
+			k.all = append(k.all, settings)
+		}
+	}
+	f.known.Store(k)
+	return k.all
+}
+
+// lacksFeed says whether the shard has yet to log a feed, as after a rollback. Writes wait for
+// that, or they would be missing in it.
+func (r *Replica) lacksFeed(h *raftfsm.Header, v *meta.View, req *raftfsm.Request) bool {
+	for _, f := range r.feeding.in(v) {
+		if h.Declaration(engine.FamilyID(f.ID)) != nil {
+			continue
+		}
+		source := engine.FamilyID(feed.Source(v.StateByID(f.ID).Function))
+		for id := range req.States() {
+			if id == source {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// declareFeed is declareForRead for the feed that a query expects.
+func (r *Replica) declareFeed(ctx context.Context, route Route, q *state.FeedQuery) error {
+	if q.ID == 0 {
+		return base.Invalid("feed_position.feed", "give the id in the declaration's feed; if there is none, declare the state with a feed")
+	}
+	err := r.declareForRead(ctx, route, q.ID)
+	if errors.Is(err, base.ErrUndeclared) {
+		return feed.Expired(feed.SwitchedOff)
+	}
+	return err
+}
+
+// checkFeeds starts a round of trimming. The check loop of every replica calls it.
+func (r *Replica) checkFeeds(v *meta.View) {
+	feeds := r.feeding.in(v)
+	if _, err := r.Leading(); err != nil || len(feeds) == 0 || !r.feeding.trimming.CompareAndSwap(false, true) {
+		return
+	}
+	r.Spawn(func() {
+		defer r.feeding.trimming.Store(false)
+		clock, err := r.ttlClock()
+		if err == nil {
+			err = r.feeding.retention.Round(sweeper.Shard{Machine: r.machine, Write: r.writeOwn}, feeds, clock.NowMs())
+		}
+		if err != nil {
+			r.Logger.Debug("trimming change feeds", "error", r.Suspect(err))
+		}
+	})
+}
