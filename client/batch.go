@@ -51,6 +51,9 @@ type Batch struct {
 	atomic        bool
 	sessionless   bool
 	err           error // the first mutation or precondition that was no good
+	owned         *ownedBatch
+	// claim is set in what an Owner sends, where a mutation without pb is left out.
+	claim *keelstatepb.Ownership
 }
 
 // Batch starts a batch.
@@ -132,6 +135,7 @@ type Pending struct {
 	era    *era
 	parts  []*part
 	err    error // the batch was never started
+	owned  *ownedWrite
 }
 
 // Start sends the batch and returns at once; it waits only for room and for
@@ -140,6 +144,9 @@ type Pending struct {
 func (b *Batch) Start(ctx context.Context) *Pending { return b.start(ctx, b.client.era.Load()) }
 
 func (b *Batch) start(ctx context.Context, during *era) *Pending {
+	if b.owned != nil {
+		return b.owned.owner.start(ctx, b, during)
+	}
 	parts, err := b.client.begin(ctx, b, during)
 	return &Pending{client: b.client, era: during, parts: parts, err: err}
 }
@@ -156,13 +163,16 @@ func (p *Pending) Wait(ctx context.Context) (Result, error) {
 	p.client.collect(ctx, p.parts, &r)
 	var first error
 	for i := range r.Parts {
-		e := p.client.explain(ctx, p.era, r.Parts[i].Err)
+		e := explainOldOp(p.client.explain(ctx, p.era, r.Parts[i].Err))
 		r.Parts[i].Err = e
 		if e != nil && (first == nil || e.Code == codeIncarnation && !errors.Is(first, ErrIncarnation)) {
 			first = e
 		}
 	}
 	p.client.report(p.era, first)
+	if p.owned != nil {
+		return p.owned.finish(r, first)
+	}
 	return r, first
 }
 

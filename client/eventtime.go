@@ -1,14 +1,13 @@
 package keel
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/keelstate/keelstate/api/keelstatepb"
-	"github.com/keelstate/keelstate/internal/state/ttl"
 )
 
 type eventTimeKey struct{}
@@ -22,11 +21,7 @@ func WithEventTime(ctx context.Context, t time.Time) context.Context {
 // At returns the mutation with an event time, from 1970 to the year 9999. Without
 // one, a write to a state with a TTL in event time takes the watermark.
 func (m Mutation) At(t time.Time) Mutation {
-	switch {
-	case m.err != nil:
-	case t.Before(time.UnixMilli(0)) || t.After(time.UnixMilli(ttl.MaxEventTimeMs)):
-		m.err = invalid("event_time", fmt.Sprintf("it is in the year %d; use a time from 1970 to 9999", t.UTC().Year()))
-	default:
+	if m.err = cmp.Or(m.err, checkTime("event_time", t)); m.err == nil {
 		ms := uint64(t.UnixMilli())
 		m.pb = copyMutation(m.pb, 0)
 		m.pb.EventTimeMs = &ms
@@ -41,7 +36,7 @@ func (b *Batch) takeEventTime(ctx context.Context) {
 		return
 	}
 	for i, m := range b.mutations {
-		if m.err == nil && m.pb.EventTimeMs == nil {
+		if m.err == nil && m.pb != nil && m.pb.EventTimeMs == nil {
 			b.mutations[i] = m.At(t)
 			b.check(b.mutations[i].err, i)
 		}
@@ -53,22 +48,11 @@ func (b *Batch) takeEventTime(ctx context.Context) {
 // started before, and after the records that the client's Joiners have taken; their
 // rows come with the next Flush. After an error some shards may have it; call it again.
 func (k *Keyspace) AdvanceWatermark(ctx context.Context, t time.Time) error {
-	if err := checkName("keyspace", k.name, maxStateNameBytes); err != nil {
-		return err
-	}
 	ctx, cancel := k.client.bounded(ctx)
 	defer cancel()
-	states, err := k.client.States(ctx, k.name)
+	newest, err := k.newestInEventTime(ctx)
 	if err != nil {
 		return err
-	}
-	// The newest state: a shard that knows it knows the older ones too.
-	var newest uint32
-	for _, d := range slices.DeleteFunc(states, func(d Declaration) bool { return d.TTL == nil || !d.TTL.EventTime }) {
-		newest = max(newest, d.ID)
-	}
-	if newest == 0 {
-		return NewError(ErrUndeclared, OutcomeNotApplied, k.name, "the keyspace has no state with a TTL in event time; declare one first")
 	}
 	if err := k.client.Ready(ctx); err != nil {
 		return err
@@ -91,4 +75,41 @@ func (k *Keyspace) AdvanceWatermark(ctx context.Context, t time.Time) error {
 			return err
 		}
 	}
+}
+
+// newestInEventTime returns a state for the watermark. A shard that knows it knows the older ones too.
+func (k *Keyspace) newestInEventTime(ctx context.Context) (newest uint32, _ error) {
+	if err := checkName("keyspace", k.name, maxStateNameBytes); err != nil {
+		return 0, err
+	}
+	states, err := k.client.States(ctx, k.name)
+	if err != nil {
+		return 0, err
+	}
+	for _, d := range slices.DeleteFunc(states, func(d Declaration) bool { return d.TTL == nil || !d.TTL.EventTime }) {
+		newest = max(newest, d.ID)
+	}
+	if newest == 0 {
+		return 0, NewError(ErrUndeclared, OutcomeNotApplied, k.name, "the keyspace has no state with a TTL in event time; declare one first")
+	}
+	return newest, nil
+}
+
+// Watermark returns the event time that every shard has reached, by which states with a TTL in
+// event time expire. It is zero until all have one. It needs cluster version 4.
+func (k *Keyspace) Watermark(ctx context.Context) (time.Time, error) {
+	newest, err := k.newestInEventTime(ctx)
+	if err != nil {
+		return time.Time{}, err
+	}
+	var times []time.Time
+	err = k.client.askEach(ctx, newest, keelstatepb.QueryKind_QUERY_KIND_WATERMARK, KeyGroups{}, func(a groupAnswer) {
+		if times = append(times, time.Time{}); a.EventTimeMs != nil {
+			times[len(times)-1] = timeOf(*a.EventTimeMs)
+		}
+	})
+	if err != nil {
+		return time.Time{}, err
+	}
+	return slices.MinFunc(times, time.Time.Compare), nil
 }

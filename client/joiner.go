@@ -65,25 +65,37 @@ func (j *Join[L, R]) Joiner(o JoinOptions, emit func(JoinRow[L, R]) error) *Join
 	o.MaxRecords = min(cmp.Or(o.MaxRecords, 1000), joinfmt.MaxRecords)
 	o.MaxBytes = min(cmp.Or(o.MaxBytes, 1<<20), 4<<20)
 	o.MaxDelay = cmp.Or(o.MaxDelay, 10*time.Millisecond)
-	buffer := &joinBuffer{state: j.state, kind: j.kind, reencode: [2]reencoder{reencoderOf(j.left), reencoderOf(j.right)}, turn: make(chan struct{}, 1)}
-	return &Joiner[L, R]{join: j, options: o, emit: emit, buffer: buffer, byKey: map[joinKeyName]*joinKey{}}
+	return &Joiner[L, R]{join: j, options: o, emit: emit, buffer: j.newBuffer(), byKey: map[joinKeyName]*joinKey{}}
+}
+
+func (j *Join[L, R]) newBuffer() *joinBuffer {
+	return &joinBuffer{state: j.state, kind: j.kind, reencode: [2]reencoder{reencoderOf(j.left), reencoderOf(j.right)}, turn: make(chan struct{}, 1)}
+}
+
+// checked returns the record with the context's event time, and its cell.
+func (j *Join[L, R]) checked(ctx context.Context, r JoinRecord) (JoinRecord, cell, error) {
+	if t, ok := ctx.Value(eventTimeKey{}).(time.Time); ok && r.eventTimeMs == nil {
+		r = r.At(t)
+	}
+	if r.state == nil || r.state.decl.ID != j.state.decl.ID {
+		return r, cell{}, invalid("record", "it is not of this join; make it with the join's Left or Right")
+	}
+	cl := r.state.cell(r.key)
+	if err := cmp.Or(r.err, cl.err); err != nil {
+		return r, cl, err
+	}
+	if e := checkQuery(&keelstatepb.Query{Key: cl.key, Namespace: cl.namespace}); e != nil {
+		return r, cl, e
+	}
+	return r, cl, nil
 }
 
 // Add takes a record, after a Flush if the batch is full or due. On an error the record
 // was not taken.
 func (j *Joiner[L, R]) Add(ctx context.Context, r JoinRecord) error {
-	if t, ok := ctx.Value(eventTimeKey{}).(time.Time); ok && r.eventTimeMs == nil {
-		r = r.At(t)
-	}
-	if r.state == nil || r.state.decl.ID != j.join.state.decl.ID {
-		return invalid("record", "it is not of this join; make it with the join's Left or Right")
-	}
-	cl := r.state.cell(r.key)
-	if err := cmp.Or(r.err, cl.err); err != nil {
+	r, cl, err := j.join.checked(ctx, r)
+	if err != nil {
 		return err
-	}
-	if e := checkQuery(&keelstatepb.Query{Key: cl.key, Namespace: cl.namespace}); e != nil {
-		return e
 	}
 	if j.records >= j.options.MaxRecords || j.bytes >= j.options.MaxBytes || !time.Now().Before(j.due) {
 		if err := j.Flush(ctx); err != nil {
@@ -99,7 +111,6 @@ func (j *Joiner[L, R]) Add(ctx context.Context, r JoinRecord) error {
 	k := j.byKey[name]
 	if k == nil {
 		k = &joinKey{joinCell: joinCell{state: r.state}, name: name, limit: joinfmt.MaxRecords}
-		var err error
 		if k.key, err = keygroup.Decode(cl.keyType, bytes.Clone(cl.key)); err != nil {
 			return invalid("key", err.Error())
 		}

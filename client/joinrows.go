@@ -74,12 +74,17 @@ func decodeSide[T any](side string, codec Codec[T], b []byte) (*T, error) {
 // Recover delivers and removes the rows that crashed Joiners have left, in all namespaces. It
 // scans the whole state. No Joiner may run meanwhile. After an error, call it again.
 func (j *Join[L, R]) Recover(ctx context.Context, emit func(JoinRow[L, R]) error) error {
+	return j.RecoverGroups(ctx, KeyGroups{}, emit)
+}
+
+// RecoverGroups is Recover for the key groups of one worker, while the others run.
+func (j *Join[L, R]) RecoverGroups(ctx context.Context, groups KeyGroups, emit func(JoinRow[L, R]) error) error {
 	c := j.state.client
-	if err := c.Ready(ctx); err != nil {
+	groups, err := c.keyGroups(ctx, groups)
+	if err != nil {
 		return err
 	}
-	all := keygroup.Range{Hi: keygroup.Group(c.topo.Load().table.M())}
-	for item, err := range c.scanGroups(atLeader(ctx), &keelstatepb.ScanRequest{State: j.state.decl.ID}, all) {
+	for item, err := range c.scanGroups(atLeader(ctx), &keelstatepb.ScanRequest{State: j.state.decl.ID}, groups) {
 		if userKey := item.GetEntry().GetUserKey(); len(userKey) > 0 && userKey[0] == joinfmt.TagPage {
 			err = j.recoverPage(ctx, item, emit)
 		}

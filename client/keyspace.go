@@ -1,6 +1,7 @@
 package keel
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -32,6 +33,10 @@ const (
 	KindReducing    Kind = "reducing"
 	KindAggregating Kind = "aggregating"
 	KindBranched    Kind = "branched"
+
+	KindJob              Kind = "job"
+	KindEventTimers      Kind = "event-timers"
+	KindProcessingTimers Kind = "processing-timers"
 )
 
 var kinds = map[Kind]keelstatepb.StateKind{
@@ -41,6 +46,10 @@ var kinds = map[Kind]keelstatepb.StateKind{
 	KindReducing:    keelstatepb.StateKind_STATE_KIND_REDUCING,
 	KindAggregating: keelstatepb.StateKind_STATE_KIND_AGGREGATING,
 	KindBranched:    keelstatepb.StateKind_STATE_KIND_BRANCHED,
+
+	KindJob:              keelstatepb.StateKind_STATE_KIND_JOB,
+	KindEventTimers:      keelstatepb.StateKind_STATE_KIND_EVENT_TIMERS,
+	KindProcessingTimers: keelstatepb.StateKind_STATE_KIND_PROCESSING_TIMERS,
 }
 
 // Declaration is a declared state.
@@ -61,11 +70,16 @@ type Declaration struct {
 	// Schema describes the values; see SchemaOf. If it is empty, an existing state keeps
 	// its schema. The cluster returns every field that was ever declared.
 	Schema string
+	// Feed is nil for a state without a change feed. Declare gives it to an existing state too;
+	// with nil, that state keeps its feed unless RemoveFeed is set.
+	Feed       *Feed
+	RemoveFeed bool
 }
 
 func (d Declaration) toWire() *keelstatepb.Declaration {
 	out := &keelstatepb.Declaration{Id: d.ID, Keyspace: d.Keyspace, Name: d.Name, Kind: kinds[d.Kind],
-		KeyType: d.KeyType.String(), ValueType: d.ValueType.String(), Function: d.Function, CodecVersion: d.CodecVersion, RemoveTtl: d.RemoveTTL, Schema: d.Schema}
+		KeyType: d.KeyType.String(), ValueType: d.ValueType.String(), Function: d.Function, CodecVersion: d.CodecVersion, RemoveTtl: d.RemoveTTL, Schema: d.Schema,
+		Feed: d.Feed.toWire(), RemoveFeed: d.RemoveFeed}
 	out.TtlMs, out.TtlOptions = d.TTL.toWire()
 	if d.UserKeyType.IsValid() {
 		out.UserKeyType = d.UserKeyType.String()
@@ -74,7 +88,7 @@ func (d Declaration) toWire() *keelstatepb.Declaration {
 }
 
 func declarationOf(d *keelstatepb.Declaration) (Declaration, error) {
-	out := Declaration{ID: d.GetId(), Keyspace: d.GetKeyspace(), Name: d.GetName(), Function: d.GetFunction(), CodecVersion: d.GetCodecVersion(), TTL: ttlOf(d), Schema: d.GetSchema()}
+	out := Declaration{ID: d.GetId(), Keyspace: d.GetKeyspace(), Name: d.GetName(), Function: d.GetFunction(), CodecVersion: d.GetCodecVersion(), TTL: ttlOf(d), Schema: d.GetSchema(), Feed: feedOf(d.GetFeed())}
 	for k, w := range kinds {
 		if w == d.GetKind() {
 			out.Kind = k
@@ -99,19 +113,19 @@ func declarationOf(d *keelstatepb.Declaration) (Declaration, error) {
 }
 
 // Declare declares a state. Declaring an equal one again does nothing, and
-// created is false; one that differs in more than its TTL or a compatible change of
+// created is false; one that differs in more than its TTL, its feed or a compatible change of
 // its schema is ErrConflict and names the field.
 func (c *Client) Declare(ctx context.Context, d Declaration) (got Declaration, created bool, err error) {
 	if err := checkStateName(d.Keyspace, d.Name); err != nil {
 		return d, false, err
 	}
 	if kinds[d.Kind] == 0 {
-		return d, false, invalid("kind", "one of value, list, map, reducing, aggregating, branched")
+		return d, false, invalid("kind", "one of value, list, map, reducing, aggregating, branched, job, event-timers, processing-timers")
 	}
 	if !d.KeyType.IsValid() || !d.ValueType.IsValid() {
 		return d, false, invalid("type", "give the types of key and value")
 	}
-	if err := d.TTL.validate(); err != nil {
+	if err := cmp.Or(d.TTL.validate(), d.Feed.validate()); err != nil {
 		return d, false, err
 	}
 	var resp *keelstatepb.DeclareStateResponse
@@ -126,6 +140,9 @@ func (c *Client) Declare(ctx context.Context, d Declaration) (got Declaration, c
 	got, err = declarationOf(resp.GetDeclaration())
 	if err == nil && d.Schema != "" && got.Schema == "" {
 		err = NewError(ErrUnsupported, OutcomeApplied, "schema", "an older node declared the state without its schema; upgrade the cluster and declare it again")
+	}
+	if err == nil && d.Feed != nil && got.Feed == nil {
+		err = needsVersion4("an older node declared the state without its change feed, which", OutcomeApplied)
 	}
 	return got, resp.GetCreated(), err
 }
@@ -149,7 +166,7 @@ func (c *Client) States(ctx context.Context, keyspace string) ([]Declaration, er
 	}
 	var resp *keelstatepb.ListStatesResponse
 	err := c.Call(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
-		resp, err = keelstatepb.NewClusterClient(conn).ListStates(ctx, &keelstatepb.ListStatesRequest{Keyspace: keyspace, Branched: true})
+		resp, err = keelstatepb.NewClusterClient(conn).ListStates(ctx, &keelstatepb.ListStatesRequest{Keyspace: keyspace, Branched: true, JobsAndTimers: true})
 		return err
 	})
 	if err != nil {
@@ -196,6 +213,7 @@ type Keyspace struct {
 	name    string
 	keyType Type
 	ttl     *TTL
+	feed    *Feed
 }
 
 // Keyspace names a keyspace; nothing is sent. The cluster refuses declarations
@@ -219,7 +237,7 @@ func (k *Keyspace) declare(ctx context.Context, d Declaration, values any) (_ *h
 	if d.Schema, err = schemaOf(values); err != nil {
 		return nil, err
 	}
-	d.Keyspace, d.KeyType, d.TTL = k.name, k.keyType, k.ttl
+	d.Keyspace, d.KeyType, d.TTL, d.Feed = k.name, k.keyType, k.ttl, k.feed
 	got, _, err := k.client.Declare(ctx, d)
 	if err != nil {
 		return nil, err

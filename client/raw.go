@@ -10,7 +10,7 @@ import (
 )
 
 // RawState is a keyed state of any kind in canonical bytes, for tools that copy data.
-// For a branched state, its calls fail with ErrWrongKind.
+// For a branched state or a job, its calls fail with ErrWrongKind.
 type RawState struct{ h handle }
 
 // RawItem is a value, list element, map entry or accumulator in canonical bytes.
@@ -33,7 +33,7 @@ func (s *RawState) cell(it *RawItem) cell {
 }
 
 // AddOp sets a value, a map entry or the accumulator of a user function, appends to a
-// list, or folds an element in. Merging an Accumulator needs cluster version 3. The
+// list, folds an element in, or sets a timer. Merging an Accumulator needs cluster version 3. The
 // mutation shares the item's memory.
 func (s *RawState) AddOp(it RawItem) Mutation {
 	cl := s.cell(&it)
@@ -43,6 +43,12 @@ func (s *RawState) AddOp(it RawItem) Mutation {
 		cl.err = newError(ErrWrongKind, OutcomeNotApplied, "the state is branched; write to a branch with Branched.WriteOp")
 	case it.Null && d.Kind != KindMap:
 		cl.err = invalid("value", "only map entries can be null")
+	case d.Kind == KindEventTimers || d.Kind == KindProcessingTimers:
+		ms, err := Int64.Decode(it.Value)
+		if err != nil || ms < 0 {
+			cl.err = invalid("value", "give a timer's time as an int64 of milliseconds since 1970")
+		}
+		pb.Op, pb.TimeMs = keelstatepb.MutationOp_MUTATION_OP_TIMER_SET, new(uint64(ms))
 	case it.Accumulator != nil:
 		it.Value = it.Accumulator
 		pb.Op, pb.Value = keelstatepb.MutationOp_MUTATION_OP_MERGE_ACCUMULATOR, it.Value

@@ -37,6 +37,11 @@ func (c *Client) shardOf(g keygroup.Group) uint64 {
 // query asks the shard of some key groups as often as it takes. The
 // error is errRemapped if they no longer share a shard.
 func (c *Client) query(ctx context.Context, groups keygroup.Range, queries []*keelstatepb.Query) (*keelstatepb.ReadResult, *Error) {
+	return c.queryWaiting(ctx, groups, queries, 0)
+}
+
+// queryWaiting is query that may wait at the shard for timers or changes.
+func (c *Client) queryWaiting(ctx context.Context, groups keygroup.Range, queries []*keelstatepb.Query, wait time.Duration) (*keelstatepb.ReadResult, *Error) {
 	c.budget.called()
 	size := 64
 	for i, q := range queries {
@@ -56,7 +61,7 @@ func (c *Client) query(ctx context.Context, groups keygroup.Range, queries []*ke
 	var pace pacer
 	during := c.era.Load()
 	for n := 0; ; n++ {
-		res, r, e := c.queryOnce(ctx, groups, queries, size, n)
+		res, r, e := c.queryOnce(ctx, groups, queries, size, n, wait)
 		if e == errRemapped {
 			return nil, e
 		}
@@ -78,10 +83,9 @@ func (c *Client) query(ctx context.Context, groups keygroup.Range, queries []*ke
 		}
 		if ctx.Err() != nil || !again {
 			c.noteIncarnation(e)
-			return nil, e
+			return nil, explainOldOp(e)
 		}
-		wait := pace.next(c, n, shard, node, e)
-		if !pause(ctx, wait) {
+		if !pause(ctx, pace.next(c, n, shard, node, e)) {
 			return nil, expired(ctx.Err(), why)
 		}
 	}
@@ -95,6 +99,9 @@ func querySize(q *keelstatepb.Query) int {
 	size := 64 + len(q.Key) + len(q.UserKey) + len(q.Cursor) + len(q.GetNamespace().GetValue())
 	if q.Branch != nil {
 		size += proto.Size(q.Branch)
+	}
+	if q.KeyRange != nil || q.FeedPosition != nil {
+		size += proto.Size(q.KeyRange) + proto.Size(q.FeedPosition)
 	}
 	return size
 }
@@ -123,7 +130,7 @@ func readAgain(e *Error) bool {
 	return e.Retryable
 }
 
-func (c *Client) queryOnce(ctx context.Context, groups keygroup.Range, queries []*keelstatepb.Query, size, n int) (*keelstatepb.ReadResult, route, *Error) {
+func (c *Client) queryOnce(ctx context.Context, groups keygroup.Range, queries []*keelstatepb.Query, size, n int, wait time.Duration) (*keelstatepb.ReadResult, route, *Error) {
 	r, err := c.routeRead(ctx, groups, n)
 	if !r.rng.ContainsRange(groups) {
 		return nil, r, errRemapped
@@ -148,6 +155,10 @@ func (c *Client) queryOnce(ctx context.Context, groups keygroup.Range, queries [
 	}
 	if err := ctx.Err(); err != nil {
 		return nil, r, deadlineError(err, OutcomeNotApplied).at(r.address)
+	}
+	if wait > 0 {
+		res, e := c.readWaiting(ctx, to, x.req, wait)
+		return res, r, e
 	}
 	pipe := to.reads()
 	if err := pipe.enqueue(x); err != nil {

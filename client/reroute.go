@@ -66,7 +66,7 @@ func (p *part) recut(t *keygroup.Table) []*part {
 		i := slices.IndexFunc(parts, func(q *part) bool { return q.shard == uint64(e.Shard) })
 		if i < 0 {
 			i = len(parts)
-			add(e.Shard, g, g+1, &keelstatepb.WriteRequest{})
+			add(e.Shard, g, g+1, &keelstatepb.WriteRequest{Ownership: p.content.Ownership})
 		}
 		q := parts[i]
 		q.lo, q.hi = min(q.lo, g), max(q.hi, g+1)

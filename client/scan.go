@@ -168,6 +168,8 @@ type ScanOptions struct {
 	Namespace *Namespace
 	// Limit is the largest number of items, 0 for no limit.
 	Limit uint64
+	// KeyGroups restricts the scan, for example to those of an Owner.
+	KeyGroups KeyGroups
 }
 
 // KeyItem is a key of a state.
@@ -210,25 +212,31 @@ func (h *handle) Scan(ctx context.Context, o ScanOptions) iter.Seq2[ScanItem, er
 }
 
 func (h *handle) scan(ctx context.Context, o ScanOptions, keysOnly bool) iter.Seq2[ScanItem, error] {
-	return func(yield func(ScanItem, error) bool) {
+	return decoded(h.scanItems(ctx, o, keysOnly), func(it shardItem) (ScanItem, error) { return h.item(it.ScanItem, it.shard, keysOnly) })
+}
+
+// shardItem is an item of a scan with the shard that it came from.
+type shardItem struct {
+	*keelstatepb.ScanItem
+	shard base.GroupID
+}
+
+func (h *handle) scanItems(ctx context.Context, o ScanOptions, keysOnly bool) iter.Seq2[shardItem, error] {
+	return func(yield func(shardItem, error) bool) {
 		c := h.client
 		ctx, cancel := c.bounded(ctx)
 		defer cancel()
-		if err := c.Ready(ctx); err != nil {
-			yield(ScanItem{}, harmless(err))
+		groups, err := c.keyGroups(ctx, o.KeyGroups)
+		if err != nil {
+			yield(shardItem{}, err)
 			return
 		}
 		req := &keelstatepb.ScanRequest{State: h.decl.ID, KeysOnly: keysOnly, Limit: o.Limit}
 		if o.Namespace != nil {
 			req.FilterNamespace, req.Namespace = true, o.Namespace.toWire()
 		}
-		for pb, err := range c.scanGroups(ctx, req, keygroup.FullRange(c.topo.Load().table.M())) {
-			if err != nil {
-				yield(ScanItem{}, err)
-				return
-			}
-			it, err := h.item(pb, base.GroupID(req.Shard), keysOnly)
-			if !yield(it, err) || err != nil {
+		for pb, err := range c.scanGroups(ctx, req, groups) {
+			if !yield(shardItem{pb, base.GroupID(req.Shard)}, err) {
 				return
 			}
 		}

@@ -3,6 +3,7 @@ package keel
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/keelstate/keelstate/api/keelstatepb"
@@ -62,17 +63,38 @@ func (t *TTL) validate() error {
 }
 
 // explainOldNode adds the remedy when a node of the first release refuses a TTL, or an
-// older node does not know branched state.
+// older node does not know a kind.
 func explainOldNode(d Declaration, err error) error {
-	if d.Kind == KindBranched && errors.Is(err, ErrInvalid) && asError(err).Field == "declaration.kind" {
-		return NewError(ErrPrecondition, OutcomeNotApplied, "cluster_version",
-			"branched state needs cluster version 4; upgrade every node, then run: keelctl cluster upgrade finalize")
+	if kinds[d.Kind] >= kinds[KindBranched] && errors.Is(err, ErrInvalid) && asError(err).Field == "declaration.kind" {
+		return needsVersion4(string(d.Kind)+" state", OutcomeNotApplied)
 	}
 	if d.TTL == nil || !errors.Is(err, ErrUnsupported) || asError(err).Field != "declaration.ttl_ms" {
 		return err
 	}
 	return NewError(ErrPrecondition, OutcomeNotApplied, "cluster_version",
 		"TTL needs cluster version 2; upgrade every node, then run: keelctl cluster upgrade finalize")
+}
+
+func needsVersion4(what string, outcome Outcome) *Error {
+	return NewError(ErrPrecondition, outcome, "cluster_version", what+" needs cluster version 4; upgrade every node, then run: keelctl cluster upgrade finalize")
+}
+
+// explainOldOp adds the remedy when an older node does not know an operation or a query of ranges.
+func explainOldOp(e *Error) *Error {
+	if e == nil || !errors.Is(e, ErrInvalid) {
+		return e
+	}
+	first := int(keelstatepb.QueryKind_QUERY_KIND_RANGE)
+	if strings.HasSuffix(e.Field, "].op") {
+		first = int(keelstatepb.MutationOp_MUTATION_OP_MAP_REMOVE_RANGE)
+	}
+	var number int
+	if _, err := fmt.Sscanf(e.Hint, "%d is unknown to this version", &number); err != nil || number < first {
+		return e
+	}
+	old := needsVersion4("the call", e.Outcome)
+	old.Shard, old.Ordinal = e.Shard, e.Ordinal
+	return old
 }
 
 func (t *TTL) toWire() (ms uint64, options *keelstatepb.TtlOptions) {

@@ -141,7 +141,7 @@ func (c *Client) cut(b *Batch) ([]*part, error) {
 		p := byShard[e.Shard]
 		if p == nil {
 			p = &part{shard: uint64(e.Shard), lo: g, hi: g + 1, source: b.mutations,
-				content: &keelstatepb.WriteRequest{Atomic: b.atomic}}
+				content: &keelstatepb.WriteRequest{Atomic: b.atomic, Ownership: b.claim}}
 			byShard[e.Shard] = p
 			parts = append(parts, p)
 		}
@@ -159,6 +159,9 @@ func (c *Client) cut(b *Batch) ([]*part, error) {
 	}
 	for i := range b.mutations {
 		m := &b.mutations[i]
+		if m.pb == nil && b.claim != nil {
+			continue
+		}
 		p, err := place(&m.cell)
 		if err != nil {
 			return nil, err
@@ -182,7 +185,7 @@ func (c *Client) cut(b *Batch) ([]*part, error) {
 
 // ordinal returns m under a position; a mutation that is used twice is copied.
 func ordinal(m *keelstatepb.Mutation, i uint32) *keelstatepb.Mutation {
-	if i == 0 {
+	if i == m.Ordinal {
 		return m
 	}
 	return copyMutation(m, i)
@@ -190,7 +193,8 @@ func ordinal(m *keelstatepb.Mutation, i uint32) *keelstatepb.Mutation {
 
 func copyMutation(m *keelstatepb.Mutation, i uint32) *keelstatepb.Mutation {
 	return &keelstatepb.Mutation{Ordinal: i, State: m.State, Op: m.Op, Key: m.Key, Namespace: m.Namespace, Value: m.Value,
-		Elements: m.Elements, Entries: m.Entries, Sources: m.Sources, NullElements: m.NullElements, EventTimeMs: m.EventTimeMs, Records: m.Records, Branch: m.Branch}
+		Elements: m.Elements, Entries: m.Entries, Sources: m.Sources, NullElements: m.NullElements, EventTimeMs: m.EventTimeMs, Records: m.Records, Branch: m.Branch,
+		Follows: m.Follows, Position: m.Position, KeyGroup: m.KeyGroup, KeyRange: m.KeyRange, Count: m.Count, TimeMs: m.TimeMs, Version: m.Version}
 }
 
 // beginBare sends a write without a session: again only while no attempt can

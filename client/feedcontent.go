@@ -1,0 +1,96 @@
+package keel
+
+import (
+	"context"
+
+	"github.com/keelstate/keelstate/api/keelstatepb"
+	"github.com/keelstate/keelstate/internal/state/feed"
+	"github.com/keelstate/keelstate/keygroup"
+)
+
+// The content with which a feed reader begins. A key group is read from one instant, and its
+// changes follow from that instant's sequence. If a scan breaks, its key group starts over.
+
+// readContent returns the runs once none lacks its content.
+func (r *feedReader) readContent(ctx context.Context, runs feed.Runs) (feed.Runs, error) {
+	select {
+	case r.scanning <- struct{}{}:
+		defer func() { <-r.scanning }()
+	case <-ctx.Done():
+		return nil, deadlineError(ctx.Err(), OutcomeNotApplied)
+	}
+	ctx = atLeader(ctx)
+	rest := groupsOf(runs)
+	for failures := 0; !rest.Empty(); {
+		// This finds a leader, and has it log the feed before the scan's instant.
+		if _, err := r.ask(ctx, keelstatepb.FeedStart_FEED_START_NOW, feed.Runs{runOf(rest, 0, 0)}, 0); err != nil {
+			return nil, err
+		}
+		before := rest.Lo
+		e := r.scanContent(ctx, &runs, &rest)
+		switch {
+		case e == nil:
+		case e.Code == codeIncarnation:
+			return nil, feed.Expired(feed.RolledBack)
+		case rest.Lo > before && readAgain(e):
+			failures = 0
+		case !readAgain(e) || failures == maxContentFailures || !pause(ctx, r.opts.backoff(failures)):
+			return nil, e
+		default:
+			failures++
+		}
+	}
+	return runs, nil
+}
+
+// maxContentFailures is how often in a row the scan of one key group may break.
+const maxContentFailures = 20
+
+// scanContent sends the content of the first key groups of rest, and takes them out of it.
+func (r *feedReader) scanContent(ctx context.Context, runs *feed.Runs, rest *KeyGroups) *Error {
+	op := keelstatepb.ChangeOp_CHANGE_OP_SET
+	if r.decl.Kind == KindList {
+		op = keelstatepb.ChangeOp_CHANGE_OP_APPEND
+	} else if r.decl.Kind == KindMap {
+		op = keelstatepb.ChangeOp_CHANGE_OP_PUT
+	}
+	req := &keelstatepb.ScanRequest{State: r.decl.ID, Expiry: true, Incarnation: r.start.Incarnation}
+	first := true
+	_, more, e := r.scanOnce(ctx, req, *rest, 0, true, func(p *keelstatepb.ScanPage) bool {
+		var part feedPart
+		scanned, sequence := KeyGroups{Lo: rest.Lo, Hi: keygroup.Group(req.Range.Hi)}, p.GetToken().GetSequence()
+		if first {
+			part.changes, first = resets(runs, scanned), false
+		}
+		for _, it := range p.GetItems() {
+			c := &keelstatepb.Change{Op: op, KeyGroup: it.GetGroup(), Sequence: sequence, Key: it.GetKey(), UserKey: it.GetEntry().GetUserKey(),
+				Value: it.GetEntry().GetValue(), Null: it.GetEntry().GetNull(), ExpiresMs: it.ExpiresMs}
+			if it.GetNamespace() != nil {
+				c.Namespace = nonNil(it.GetNamespace().GetValue())
+			}
+			part.changes = append(part.changes, c)
+		}
+		if rest.Lo = scanned.Hi; len(p.GetCursor()) > 0 {
+			rest.Lo, _ = cursorGroup(p.GetCursor(), r.topo.Load().table.M())
+		}
+		part.runs = part.runs.Add(runOf(KeyGroups{Lo: scanned.Lo, Hi: rest.Lo}, feed.Following, sequence))
+		part.runs = part.runs.Add(runOf(KeyGroups{Lo: rest.Lo, Hi: min(rest.Lo+1, scanned.Hi)}, feed.Partial, 0))
+		part.runs = part.runs.Add(runOf(KeyGroups{Lo: rest.Lo + 1, Hi: scanned.Hi}, feed.Unread, 0))
+		*runs = runs.With(part.runs)
+		return r.send(ctx, part)
+	})
+	if !more {
+		return deadlineError(ctx.Err(), OutcomeNotApplied)
+	}
+	return e
+}
+
+// resets returns a reset for each of the key groups whose content was sent in part.
+func resets(runs *feed.Runs, groups KeyGroups) (changes []*keelstatepb.Change) {
+	for _, run := range runs.Within(uint32(groups.Lo), uint32(groups.Hi)) {
+		for g := run.Lo; g < run.Hi && run.Phase == feed.Partial; g++ {
+			changes = append(changes, &keelstatepb.Change{KeyGroup: g})
+		}
+	}
+	return changes
+}
