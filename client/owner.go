@@ -96,7 +96,7 @@ func (o *Owner) Position(g keygroup.Group) []byte {
 	return slices.Clone(o.places[g-o.groups.Lo].bytes)
 }
 
-// Offset returns where to start reading a partition of the source: the lowest offset that any
+// Offset returns where to read a partition of the source next: the lowest offset that any
 // owned key group lacks, or 0. It fails if the job's positions were not made by Batch.Record.
 func (o *Owner) Offset(partition string) (uint64, error) {
 	o.mu.Lock()
@@ -108,7 +108,7 @@ func (o *Owner) Offset(partition string) (uint64, error) {
 		}
 		lowest = min(lowest, p.offsets[partition])
 	}
-	return lowest, nil
+	return max(lowest, o.read[partition]), nil
 }
 
 // Batch starts a batch whose mutations must be in the owner's key groups.

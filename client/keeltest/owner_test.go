@@ -123,7 +123,8 @@ func TestAJobRestartsWithAnyNumberOfWorkers(t *testing.T) {
 func TestIdleKeyGroupsAdvanceByThemselves(t *testing.T) {
 	c := newCounting(t, keeltest.New(t, keeltest.Options{Shards: 2}))
 	o := c.acquire(0, 1)
-	for offset, deadline := uint64(0), time.Now().Add(time.Minute); ok(o.Offset("p"))(t) == 0; offset++ {
+	idle := func(g keel.GroupOwner) bool { return len(g.Position) == 0 }
+	for offset, deadline := uint64(0), time.Now().Add(time.Minute); slices.ContainsFunc(ok(c.job.Owners(t.Context(), all))(t), idle); offset++ {
 		r := ok(o.Batch().Record("p", offset, c.count.AddOp(1, 1)).Commit(t.Context()))(t)
 		if ordinals := slices.Concat(r.Parts[0].Ordinals, r.Parts[len(r.Parts)-1].Ordinals); slices.Max(ordinals) != 0 || time.Now().After(deadline) {
 			t.Fatalf("offset %d: %+v", offset, r)

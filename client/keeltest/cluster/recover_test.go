@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -19,6 +20,11 @@ func TestClientsAreToldOfARecoveryAndFindEveryKindOfState(t *testing.T) {
 		if err := write(writers[name]); err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
+	}
+	job := must[*keel.Job](t)(keel.DeclareJob(ctx, c.Client().Keyspace("jobs", keel.String.Type()), "job"))
+	owner := must[*keel.Owner](t)(job.AcquireShare(ctx, 0, 1))
+	if err := errors.Join(errOf(owner.Batch().Record("p", 6).Commit(ctx)), owner.Flush(ctx)); err != nil {
+		t.Fatal(err)
 	}
 	admin := c.Client()
 	number := checkpoint(t, ctx, admin)
@@ -64,6 +70,12 @@ func TestClientsAreToldOfARecoveryAndFindEveryKindOfState(t *testing.T) {
 		wantRolledBack(t, name, write(writers[name]))
 	}
 	want(1)
+	if err := owner.Flush(ctx); !errors.Is(err, keel.ErrFenced) {
+		t.Errorf("an owner from before the recovery: %v", err)
+	}
+	if offset, err := must[*keel.Owner](t)(job.AcquireShare(ctx, 0, 1)).Offset("p"); offset != 7 || err != nil {
+		t.Errorf("the job continues at %d: %v", offset, err)
+	}
 	for name, write := range writes {
 		if err := write(writers[name]); err != nil {
 			t.Errorf("%s after it was told: %v", name, err)

@@ -183,8 +183,9 @@ func (b *shifting) write(r cluster.Route, q *raftfsm.Request) (res raftfsm.Resul
 		return res, base.ErrOutcomeUnknown
 	}
 	for i := range q.Mutations {
-		mu := &q.Mutations[i]
-		if mu.Group = m.Header().Range.Lo; mu.Op != state.OpWatermark {
+		if mu := &q.Mutations[i]; mu.Op == state.OpWatermark {
+			mu.Group = m.Header().Range.Lo
+		} else if !mu.Op.OfGroup() {
 			mu.Group = b.group(mu.Key)
 		}
 	}
@@ -218,7 +219,9 @@ func (b *shifting) Read(_ context.Context, r *cluster.ReadRequest) (*cluster.Rea
 	defer v.Close()
 	reply := &cluster.ReadReply{Token: v.Token()}
 	for _, q := range r.Queries {
-		q.Group = b.group(q.Key)
+		if q.Group = b.group(q.Key); q.Groups != nil {
+			q.Group, q.Limit = q.Groups.Groups.Lo, 5
+		}
 		a, err := v.Read(&q)
 		reply.Answers, reply.Errs = append(reply.Answers, a), append(reply.Errs, err)
 	}
@@ -284,7 +287,13 @@ func (b *shifting) Declare(_ context.Context, d state.Declaration) (state.Declar
 	if d.TTL.EventTime {
 		d.TTL.Version = 1
 	}
-	b.states = append(b.states, d)
+	if d.Feed.On() {
+		d.Feed.ID = uint32(d.ID) + 1
+	}
+	if b.states = append(b.states, d); d.Feed.On() {
+		b.states = append(b.states, state.Declaration{ID: d.ID + 1, Keyspace: d.Keyspace, Name: "feed", Kind: state.KindFeed, KeyType: d.KeyType,
+			ValueType: keygroup.Bytes, Function: fmt.Sprint(d.ID), CodecVersion: 1})
+	}
 	for _, m := range b.shards {
 		b.apply(m, raftfsm.AppendDeclare(nil, b.states))
 	}
@@ -294,7 +303,7 @@ func (b *shifting) Declare(_ context.Context, d state.Declaration) (state.Declar
 func (b *shifting) States(context.Context, string) ([]state.Declaration, base.Revision, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.states, 1, nil
+	return slices.DeleteFunc(slices.Clone(b.states), func(d state.Declaration) bool { return d.Kind == state.KindFeed }), 1, nil
 }
 
 func (b *shifting) OpenSession(context.Context, time.Duration) (base.SessionID, base.Revision, time.Duration, error) {
