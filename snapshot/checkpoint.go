@@ -40,6 +40,8 @@ type Checkpoint struct {
 	// Broadcast and Operator hold the content of states of these kinds, in
 	// formats of their own. They are empty until such states exist.
 	Broadcast, Operator []byte
+	// Quotas are in the order of their keyspaces.
+	Quotas []Quota
 
 	// folder is where a savepoint was read.
 	folder string
@@ -133,6 +135,7 @@ const (
 // sort brings the lists into the order in which they are written.
 func (c *Checkpoint) sort() {
 	slices.SortFunc(c.Keyspaces, func(a, b Keyspace) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(c.Quotas, func(a, b Quota) int { return strings.Compare(a.Keyspace, b.Keyspace) })
 	slices.SortFunc(c.States, func(a, b State) int { return int(int64(a.ID) - int64(b.ID)) })
 	slices.SortFunc(c.Shards, func(a, b Shard) int { return int(a.Range.Lo) - int(b.Range.Lo) })
 	slices.SortFunc(c.Participants, func(a, b Participant) int { return strings.Compare(a.ID, b.ID) })
@@ -174,7 +177,7 @@ func (c *Checkpoint) validate() error {
 			return tooMany("participants", MaxParticipantBytes)
 		}
 	}
-	return nil
+	return validateQuotas(c.Quotas)
 }
 
 func tooMany(field string, limit int) error {

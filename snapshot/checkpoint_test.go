@@ -82,7 +82,13 @@ func edgeCheckpoint() *snapshot.Checkpoint {
 
 func goldenCheckpoints() map[string]*snapshot.Checkpoint {
 	return map[string]*snapshot.Checkpoint{"checkpoint-full": fullCheckpoint(), "checkpoint-small": smallCheckpoint(), "checkpoint-edge": edgeCheckpoint(),
-		"../v2/checkpoint-savepoint": savepoint(), "../v3/checkpoint-ttl": withTTL(fullCheckpoint()), "../v3/savepoint-ttl": withTTL(savepoint())}
+		"../v2/checkpoint-savepoint": savepoint(), "../v3/checkpoint-ttl": withTTL(fullCheckpoint()), "../v3/savepoint-ttl": withTTL(savepoint()),
+		"../v4/checkpoint-quotas": withQuotas(withTTL(fullCheckpoint())), "../v4/savepoint-quotas": withQuotas(savepoint())}
+}
+
+func withQuotas(c *snapshot.Checkpoint) *snapshot.Checkpoint {
+	c.Quotas = []snapshot.Quota{{Keyspace: "a", MutationsPerSecond: 1, BytesPerSecond: 2, StoredBytes: 3, NonKeyedBytes: 4}, {Keyspace: "b", StoredBytes: 1 << 40}}
+	return c
 }
 
 func withTTL(c *snapshot.Checkpoint) *snapshot.Checkpoint {
@@ -209,7 +215,7 @@ func TestSealedNonsenseOfACheckpointIsRefused(t *testing.T) {
 func TestUnknownCheckpointVersionIsNotDamage(t *testing.T) {
 	b := mustEncodeCheckpoint(t, fullCheckpoint())
 	for v := range 256 {
-		if v >= 1 && v <= 3 {
+		if v >= 1 && v <= 4 {
 			continue
 		}
 		c := bytes.Clone(b)

@@ -23,6 +23,8 @@ const (
 	// stateModelVersion is that of checkpoints and savepoints in which a state has a
 	// TTL or a schema.
 	stateModelVersion = 3
+	// quotaVersion is that of those in which a keyspace has a quota.
+	quotaVersion = 4
 )
 
 // Encode returns the bytes of `_metadata`. It sorts the lists.
@@ -48,7 +50,7 @@ func (c *Checkpoint) Encode() ([]byte, error) {
 		for _, t := range s.texts() {
 			b = appendText(b, *t)
 		}
-		if version == stateModelVersion {
+		if version >= stateModelVersion {
 			b = appendBytes(appendBytes(b, s.TTL.Encode()), []byte(s.Schema))
 		}
 	}
@@ -60,6 +62,9 @@ func (c *Checkpoint) Encode() ([]byte, error) {
 	for i := range c.Participants {
 		b = appendText(b, c.Participants[i].ID)
 		b = appendBytes(b, c.Participants[i].Bytes)
+	}
+	if version == quotaVersion {
+		b = appendQuotas(b, c.Quotas)
 	}
 	// Two lengths of 32 bits: the whole is bounded before it is believed.
 	if total := len(b) + len(c.Broadcast) + len(c.Operator); total > MaxCheckpointBytes-64 {
@@ -78,6 +83,9 @@ func (c *Checkpoint) version() (version byte, flags uint32) {
 	}
 	if slices.ContainsFunc(c.States, func(s State) bool { return s.TTL.Used() || s.Schema != "" }) {
 		version = stateModelVersion
+	}
+	if len(c.Quotas) > 0 {
+		version = quotaVersion
 	}
 	return version, flags
 }
@@ -112,7 +120,7 @@ const (
 // DecodeCheckpoint parses and checks `_metadata`. Damage is base.ErrCorrupt, a
 // version of a newer build base.ErrFormatVersion.
 func DecodeCheckpoint(raw []byte) (*Checkpoint, error) {
-	version, body, err := unseal("checkpoint", raw, checkpointMagic, stateModelVersion)
+	version, body, err := unseal("checkpoint", raw, checkpointMagic, quotaVersion)
 	if err != nil {
 		return nil, err
 	}
@@ -137,7 +145,7 @@ func DecodeCheckpoint(raw []byte) (*Checkpoint, error) {
 		for _, t := range s.texts() {
 			*t = d.text()
 		}
-		if version == stateModelVersion {
+		if version >= stateModelVersion {
 			if s.TTL, err = ttl.Decode(d.bytes()); err != nil {
 				d.bad = true // other settings would have another version of this format
 			}
@@ -151,6 +159,9 @@ func DecodeCheckpoint(raw []byte) (*Checkpoint, error) {
 	c.Participants = make([]Participant, d.count(participantMin, MaxParticipants))
 	for i := range c.Participants {
 		c.Participants[i] = Participant{ID: d.text(), Bytes: d.bytes()}
+	}
+	if version == quotaVersion {
+		c.Quotas = d.quotas()
 	}
 	c.Broadcast, c.Operator = d.bytes(), d.bytes()
 	if wantVersion, wantFlags := c.version(); d.bad || len(d.b) != 0 || version != wantVersion || flags != wantFlags {

@@ -107,6 +107,9 @@ func dumpCheckpoint(w io.Writer, c *Checkpoint) {
 	for i := range c.Keyspaces {
 		fmt.Fprintf(w, "keyspace %q key %q\n", c.Keyspaces[i].Name, c.Keyspaces[i].KeyType)
 	}
+	for _, q := range c.Quotas {
+		fmt.Fprintf(w, "quota %q mutations/s %d bytes/s %d stored %d non-keyed %d\n", q.Keyspace, q.MutationsPerSecond, q.BytesPerSecond, q.StoredBytes, q.NonKeyedBytes)
+	}
 	for i := range c.States {
 		s := &c.States[i]
 		fmt.Fprintf(w, "state %d %q of %q kind %q key %q user key %q value %q function %q %q codec %d", s.ID, s.Name, s.Keyspace, s.Kind,

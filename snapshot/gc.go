@@ -200,5 +200,6 @@ func cutOf(raw []byte) ([]byte, error) {
 	}
 	cut := *c
 	cut.FormatVersion, cut.Keyspaces, cut.States, cut.Shards = 1, nil, nil, slices.Clone(c.Shards)
+	cut.Quotas = nil
 	return cut.Encode()
 }

@@ -37,6 +37,7 @@ const (
 	kindEndedFloor = "ended-floor"
 	kindOperation  = "operation"
 	kindCounter    = "counter"
+	kindQuota      = "quota"
 
 	kindCheckpoint      = "checkpoint"
 	kindCheckpointShard = "checkpoint-shard"
@@ -57,6 +58,7 @@ const (
 	counterState     = "state"
 	counterSession   = "session"
 	counterOperation = "operation"
+	counterQuota     = "quota"
 
 	counterCheckpoint = "checkpoint"
 	counterAttempt    = "attempt"

@@ -136,6 +136,7 @@ type RestoredStates struct {
 	Keyspaces []Keyspace
 	States    []Declaration
 	Positions []RestoredPosition
+	Quotas    []Quota
 }
 
 // Check says why RestoreStatesTxn could not take all of it: a founding that began with
@@ -180,6 +181,11 @@ func (r *RestoredStates) Check() error {
 		participants[p.Participant] = true
 		if len(p.Bytes) > MaxPositionBytes {
 			return tooMany("position", MaxPositionBytes)
+		}
+	}
+	for i := range r.Quotas {
+		if err := r.Quotas[i].check(); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -251,6 +257,17 @@ func RestoreStatesTxn(v *View, want RestoredStates) (broadcast.Txn, error) {
 		}
 		p.Incarnation = v.Cluster().Incarnation
 		if put(kindRestoredPosition, nameKey(kindRestoredPosition, p.Participant), p); full() {
+			return b.done()
+		}
+	}
+	for _, q := range want.Quotas {
+		if v.Quota(q.Keyspace) != nil {
+			continue
+		}
+		if err := v.RequireVersion(Version4, "a quota"); err != nil {
+			return broadcast.Txn{}, err
+		}
+		if put(kindQuota, nameKey(kindQuota, q.Keyspace), q); full() {
 			return b.done()
 		}
 	}

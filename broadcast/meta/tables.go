@@ -29,6 +29,7 @@ const (
 	hasParticipants
 	hasPositions
 	hasRestored
+	hasQuotas
 )
 
 // publish returns the tables with copies of those in dirty, and old's for the
@@ -46,6 +47,9 @@ func (t *tables) publish(old tables, dirty kindSet) tables {
 	}
 	if dirty&hasKeyspaces != 0 {
 		old.keyspaces = t.keyspaces.Copy()
+	}
+	if dirty&hasQuotas != 0 {
+		old.quotas = t.quotas.Copy()
 	}
 	if dirty&hasStates != 0 {
 		old.states, old.statesByID = t.states.Copy(), t.statesByID.Copy()
@@ -107,6 +111,11 @@ func (t *tables) setKind(kind, rest string, value []byte, rev base.Revision) (ki
 		err := decode(kind, value, rec)
 		t.keyspaces.Set(rest, rec)
 		return hasKeyspaces, same(err, rest, rec.Name)
+	case kindQuota:
+		rec := &Quota{}
+		err := decode(kind, value, rec)
+		t.quotas.Set(rest, rec)
+		return hasQuotas, same(err, rest, rec.Keyspace)
 	case kindState:
 		rec := &Declaration{Revision: rev}
 		err := decode(kind, value, rec)
@@ -207,6 +216,9 @@ func (t *tables) remove(key string) (kindSet, error) {
 	case kindKeyspace:
 		t.keyspaces.Delete(rest)
 		return hasKeyspaces, nil
+	case kindQuota:
+		t.quotas.Delete(rest)
+		return hasQuotas, nil
 	case kindState:
 		if old, had := t.states.Delete(rest); had {
 			t.statesByID.Delete(old.ID)

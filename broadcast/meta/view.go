@@ -31,6 +31,7 @@ type tables struct {
 	nodes      *btree.Map[string, *Node]
 	shards     *btree.Map[uint64, *Shard]
 	keyspaces  *btree.Map[string, *Keyspace]
+	quotas     *btree.Map[string, *Quota]
 	states     *btree.Map[string, *Declaration]
 	statesByID *btree.Map[uint32, *Declaration]
 	dropped    *btree.Map[uint32, *Declaration]
@@ -59,6 +60,7 @@ func newTables() tables {
 		dropped: btree.NewMap[uint32, *Declaration](tableDegree), sessions: btree.NewMap[uint64, *Session](tableDegree),
 		ended: btree.NewMap[string, *EndedSession](tableDegree), endedByID: btree.NewMap[uint64, *EndedSession](tableDegree),
 		operations:       btree.NewMap[uint64, *Operation](tableDegree),
+		quotas:           btree.NewMap[string, *Quota](tableDegree),
 		checkpointTables: newCheckpointTables(),
 	}
 }

@@ -26,6 +26,9 @@ func Metadata(v *meta.View, number uint64) (*snapshot.Checkpoint, error) {
 	for _, k := range v.Keyspaces() {
 		out.Keyspaces = append(out.Keyspaces, snapshot.Keyspace{Name: k.Name, KeyType: k.KeyType})
 	}
+	for _, q := range v.Quotas() {
+		out.Quotas = append(out.Quotas, snapshot.Quota(*q))
+	}
 	for _, d := range append(v.States(), v.Dropped()...) {
 		out.States = append(out.States, snapshot.State{
 			ID: d.ID, Keyspace: d.Keyspace, Name: d.Name, Kind: d.Kind, KeyType: d.KeyType, UserKeyType: d.UserKeyType, ValueType: d.ValueType,

@@ -91,6 +91,9 @@ func RestoredStates(c *snapshot.Checkpoint) meta.RestoredStates {
 	for _, p := range c.Participants {
 		want.Positions = append(want.Positions, meta.RestoredPosition{Participant: p.ID, Cluster: c.ClusterID, Checkpoint: c.Number, Bytes: p.Bytes})
 	}
+	for _, q := range c.Quotas {
+		want.Quotas = append(want.Quotas, meta.Quota(q))
+	}
 	return want
 }
 
