@@ -22,6 +22,7 @@ var reasonCodes = map[base.Reason]codes.Code{
 	base.ErrShuttingDown.Reason:   codes.Unavailable,
 	base.ErrOverloaded.Reason:     codes.ResourceExhausted,
 	base.ErrDiskFull.Reason:       codes.ResourceExhausted,
+	base.ErrQuota.Reason:          codes.ResourceExhausted,
 	base.ErrOutcomeUnknown.Reason: codes.Unknown,
 	base.ErrDeadline.Reason:       codes.DeadlineExceeded,
 	base.ErrUnavailable.Reason:    codes.Unavailable,

@@ -11,7 +11,7 @@
 //
 //	NK1  Every write is conditional on the head of its incarnation, so writes are
 //	     totally ordered and the head's byte count is exact.
-//	NK2  The content never exceeds MaxTotalBytes, and no user's name or key reaches
+//	NK2  The content never exceeds MaxClusterBytes, and no user's name or key reaches
 //	     a key of the metadata.
 //	NK3  A session's write is applied at most once, and never after a later one.
 //	NK4  Each incarnation has its own content. A rollback stages the next one's

@@ -84,7 +84,7 @@ func (c *Content) parse(prefix string, section []byte) error {
 		return nil
 	}
 	rest, ok := bytes.CutPrefix(section, []byte(sectionMagic))
-	if !ok || len(rest) == 0 || len(rest) > MaxTotalBytes {
+	if !ok || len(rest) == 0 || len(rest) > MaxClusterBytes {
 		return fmt.Errorf("no header, or too long: %w", base.ErrCorrupt)
 	}
 	if rest[0] != sectionVersion {

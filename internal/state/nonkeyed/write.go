@@ -10,7 +10,8 @@ import (
 )
 
 // Limits. Every node holds the total in memory, every checkpoint stores it, and a
-// snapshot of the system group holds it twice during a rollback.
+// snapshot of the system group holds it twice during a rollback. MaxTotalBytes is the
+// room that keyspaces share; room.go has what they get beside it.
 const (
 	MaxTotalBytes   = 16 << 20
 	MaxKeyBytes     = 4 << 10
@@ -185,9 +186,8 @@ func (w *Write) Txn(v *meta.View) (txn broadcast.Txn, first base.Revision, err e
 	if err != nil {
 		return txn, 0, err
 	}
-	if c.growth > 0 && h.Bytes+c.growth > MaxTotalBytes {
-		return txn, 0, refusal(base.ErrTooLarge, "total_bytes", "broadcast and operator state hold %d of at most %d bytes, and this write adds %d; "+
-			"remove entries, or use keyed state", h.Bytes, MaxTotalBytes, c.growth)
+	if err := checkRoom(v, KeyspaceOf(w.State.Name), h.Bytes, c.growth); err != nil {
+		return txn, 0, err
 	}
 	h.Bytes += c.growth
 	txn = broadcast.Txn{Conditions: []broadcast.Condition{unchanged(key, rev), v.ClusterUnchanged()}, Then: append(c.ops, broadcast.Put(key, encode(h)))}
