@@ -56,7 +56,7 @@ func (n *Node) systemOptions() system.Options {
 	return system.Options{
 		Options: n.groupOptions(base.SystemGroup), Transport: n.transport,
 		NodeID: n.opts.NodeID, DataDir: n.opts.DataDir, LogMaxBytes: n.opts.LogMaxBytes, LogKeepBytes: n.opts.LogKeepBytes,
-		Fatal: n.fatal, Changed: n.poke, Committed: metrics.SystemCommit, Synced: metrics.SystemRead,
+		Fatal: n.fatal, Changed: n.poke, Committed: metrics.SystemCommit, Synced: metrics.SystemRead, Charge: n.quotas.AdmitNonKeyed,
 		CheckSpace: func() error {
 			if !n.disk.Low.Load() {
 				return nil

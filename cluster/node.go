@@ -24,6 +24,7 @@ import (
 	"github.com/keelstate/keelstate/cluster/raftlog"
 	"github.com/keelstate/keelstate/cluster/transport"
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/quota"
 	"github.com/keelstate/keelstate/internal/vfs"
 )
 
@@ -61,6 +62,7 @@ type Node struct {
 	replicas  *replica.Manager
 	backup    *backup.Manager
 	recovery  *recovery.Manager
+	quotas    *quota.Manager
 	rescales  *driver.Driver
 	restores  restorePlans
 	addresses addressBook
@@ -109,6 +111,7 @@ func New(o Options) (*Node, error) {
 	n.backup = n.newBackup()
 	n.recovery = n.newRecovery()
 	n.rescales = n.newRescales()
+	n.quotas = quota.New(quotaHost{replicaHost{backupHost{n}}}, quota.Options{Adds: disk.Adds, Interval: o.CheckInterval, Logger: n.logger})
 	ok := false
 	defer func() {
 		if !ok {
@@ -129,7 +132,7 @@ func New(o Options) (*Node, error) {
 		return nil, fmt.Errorf("registering metrics: %w", err)
 	}
 	if o.Registerer != nil {
-		if err := o.Registerer.Register(&collector{node: n}); err != nil {
+		if err := errors.Join(o.Registerer.Register(&collector{node: n}), o.Registerer.Register(n.quotas)); err != nil {
 			return nil, fmt.Errorf("registering metrics: %w", err)
 		}
 	}
@@ -203,6 +206,7 @@ func (n *Node) Start() error {
 	n.spawn(func() { n.metrics.Activity.Run(n.ctx) })
 	n.spawn(n.backup.CheckpointLoop)
 	n.spawn(func() { n.recovery.Run(n.ctx) })
+	n.spawn(func() { n.quotas.Run(n.ctx) })
 	return nil
 }
 

@@ -39,6 +39,7 @@ const (
 	methodUsage         = uint8(26)
 	methodMemory        = uint8(29)
 	methodRecovery      = uint8(32)
+	methodQuota         = uint8(33)
 )
 
 // answerPoll answers the term polls of other nodes from memory.
@@ -99,6 +100,7 @@ func (n *Node) openTransport() error {
 	t.Handle(methodLockVersion, n.serveLockVersion)
 	t.Handle(methodRescale, n.serveRescale)
 	t.Handle(methodRecovery, n.recovery.Serve)
+	t.Handle(methodQuota, n.quotas.Serve)
 	t.Handle(methodMemory, n.serveMemory)
 	t.Handle(methodExplain, n.serveExplain)
 	t.Handle(methodActivity, n.serveActivity)

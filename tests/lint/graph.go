@@ -156,6 +156,7 @@ func mayImport() map[string][]string {
 		"jepsen/wire":                     {"internal/base", "internal/store/tuning", "api", "keygroup"},
 		"cmd/keelstate-jepsen":            {"internal/base", "internal/buildinfo", "cmd/internal/cliout", "jepsen", "client", "cmd/keelstate-jepsen"},
 		"internal/state/nonkeyed":         {"internal/base", "internal/state/nonkeyed", "broadcast", "keygroup"},
+		"internal/quota":                  {"internal/base", "internal/state/nonkeyed", "broadcast", "raftfsm", "engine/state"},
 		"internal/store/accel":            {"internal/base", "internal/store/gaps", "internal/store/tuning", "engine"},
 		"internal/store/gaps":             {"internal/base", "engine"},
 		"internal/console/activity":       {},

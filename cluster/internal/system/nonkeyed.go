@@ -1,6 +1,7 @@
 package system
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -21,12 +22,16 @@ func (g systemGroup) Sync(ctx context.Context) (*meta.View, error) { return g.s.
 func (g systemGroup) HasLeader() bool { return g.s.LeaderNode() != "" }
 
 func (g systemGroup) AtLeader(ctx context.Context, msg []byte) (answer []byte, err error) {
+	var throttled error
 	call := func(leader base.NodeID) (err error) {
 		answer, err = g.s.opts.Transport.Call(ctx, leader, MethodNonKeyed, msg)
+		if base.Throttled(err) { // retrying here would hold a place in the queue that all keyspaces share
+			throttled, err = err, nil
+		}
 		return err
 	}
 	err = g.s.withLeader(ctx, func() error { return call(g.s.opts.NodeID) }, call)
-	return answer, err
+	return answer, cmp.Or(err, throttled)
 }
 
 func (g systemGroup) Admit(adds bool) error {

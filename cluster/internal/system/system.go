@@ -77,6 +77,8 @@ type Options struct {
 	Changed func()
 	// CheckSpace fails while the disk is too full for writes that add data.
 	CheckSpace func() error
+	// Charge applies the quotas to non-keyed writes; nil admits all.
+	Charge service.Charge
 	// Rejoining returns the generation that a node asked for after it lost its log, or 0.
 	Rejoining func(base.NodeID) uint64
 }
@@ -86,7 +88,7 @@ func Start(ctx context.Context, o Options, generation uint64, bootstrap bool) (*
 	id := base.MakeReplicaID(o.NodeID, generation)
 	s := &System{opts: o, noting: make(chan struct{}, 1), Store: broadcast.New(broadcast.Options{})}
 	s.mirror = meta.NewMirror(s.Store)
-	s.NonKeyed = service.New(systemGroup{s}, s.Store)
+	s.NonKeyed = service.New(systemGroup{s}, s.Store, o.Charge)
 	if err := s.Init(ctx, o.Options, base.SystemGroup, id, generation); err != nil {
 		return nil, err
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/keelstate/keelstate/broadcast"
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/state/nonkeyed"
 )
 
 // Group is this node's replica of the system group.
@@ -26,19 +27,27 @@ type Group interface {
 	Publish()
 }
 
+// Charge admits a write at the leader, or refuses it for its keyspace's rate. settle is
+// told whether this attempt may have been applied.
+type Charge func(v *meta.View, w *nonkeyed.Write) (settle func(applied bool), err error)
+
 // Service is the non-keyed state of one node.
 type Service struct {
-	group Group
-	store *broadcast.Store
+	group  Group
+	store  *broadcast.Store
+	charge Charge
 	// forwarding bounds this node's calls to the leader, and proposing the leader's
 	// entries (NS1).
 	forwarding, proposing *queue
 	cut                   atomic.Pointer[cut]
 }
 
-// New serves the state in store, which is group's.
-func New(group Group, store *broadcast.Store) *Service {
-	return &Service{group: group, store: store, forwarding: newQueue(maxForwarded), proposing: newQueue(1)}
+// New serves the state in store, which is group's. A nil charge admits every write.
+func New(group Group, store *broadcast.Store, charge Charge) *Service {
+	if charge == nil {
+		charge = func(*meta.View, *nonkeyed.Write) (func(bool), error) { return func(bool) {}, nil }
+	}
+	return &Service{group: group, store: store, charge: charge, forwarding: newQueue(maxForwarded), proposing: newQueue(1)}
 }
 
 // Position is the point that an answer shows.

@@ -91,13 +91,24 @@ func (s *Service) Serve(ctx context.Context, msg []byte) ([]byte, error) {
 	if err := errors.Join(w.Validate(), s.group.Admit(w.Adds())); err != nil {
 		return nil, err
 	}
+	before, err := s.group.View()
+	if err != nil {
+		return nil, err
+	}
+	settle, err := s.charge(before, &w)
+	if err != nil {
+		return nil, err
+	}
 	if err := s.proposing.enter(ctx, len(msg)); err != nil {
+		settle(false)
 		return nil, err
 	}
 	// A caller that gives up must not free the turn while its entry is in flight.
 	inFlight, cancel := context.WithTimeout(context.WithoutCancel(ctx), writeTimeout)
 	defer cancel()
 	rev, err := s.commit(inFlight, &w)
+	replayed := err == nil && rev <= before.Revision()
+	settle(!replayed && base.OutcomeOf(err) != base.OutcomeNotApplied)
 	if err == nil && s.proposing.waiting.Load() == 0 { // else the next write tells the followers
 		s.group.Publish()
 	}

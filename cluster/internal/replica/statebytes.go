@@ -1,0 +1,63 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/engine"
+	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/store/accel"
+)
+
+// StateBytes sums up by keyspace what the store holds of some states, and what it has
+// only buffered so far.
+func (r *Replica) StateBytes(states []*meta.Declaration) (stored, buffered map[string]uint64, err error) {
+	store, release, err := r.machine.Store()
+	if err != nil {
+		return nil, nil, err
+	}
+	defer release()
+	stats := store.Stats()
+	stored, buffered = map[string]uint64{}, map[string]uint64{}
+	for _, d := range states {
+		id := engine.FamilyID(d.ID)
+		stored[d.Keyspace] += stats.ByFamilyBytes[id]
+		buffered[d.Keyspace] += stats.ByFamilyMemtableBytes[id]
+		if cached, ok := store.(*accel.Store); ok {
+			buffered[d.Keyspace] += cached.PendingBytes(id)
+		}
+	}
+	return stored, buffered, nil
+}
+
+// Shrink flushes the store and rewrites some states, which frees the space of their
+// removed, overwritten and expired values.
+func (r *Replica) Shrink(ctx context.Context, states []*meta.Declaration) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(r.Ctx, cancel)() // a replica that ends waits for its store
+	store, release, err := r.machine.Store()
+	if err != nil {
+		return err
+	}
+	defer release()
+	expirer, ok := store.(engine.Expirer)
+	_, keepsDeleted := store.(engine.Trimmer)
+	if !ok || !keepsDeleted && !slices.ContainsFunc(states, func(d *meta.Declaration) bool { return d.TTL.Used() }) {
+		return nil
+	}
+	if err := store.Flush(); err != nil {
+		return err
+	}
+	if err := r.publishHorizons(); err != nil {
+		return err
+	}
+	for _, d := range states {
+		if err := expirer.DropExpired(ctx, engine.FamilyID(d.ID)); err != nil && !errors.Is(err, base.ErrNotFound) {
+			return r.Suspect(err)
+		}
+	}
+	return nil
+}
