@@ -53,6 +53,9 @@ var rules = map[string]rule{
 	"/keelstate.v1.Tuning/GetMemory":    admins,
 	"/keelstate.v1.Tuning/SetSwitches":  admins | audited,
 
+	"/keelstate.v1.Quotas/ListQuotas": readers,
+	"/keelstate.v1.Quotas/SetQuota":   admins | audited,
+
 	"/keelstate.v1.Checkpoints/ListParticipants":      writers,
 	"/keelstate.v1.Checkpoints/GetParticipant":        writers,
 	"/keelstate.v1.Checkpoints/WaitCheckpoint":        writers,

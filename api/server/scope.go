@@ -12,6 +12,7 @@ import (
 	"github.com/keelstate/keelstate/cluster"
 	"github.com/keelstate/keelstate/engine/state"
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/state/nonkeyed"
 	"github.com/keelstate/keelstate/raftfsm"
 )
 
@@ -26,12 +27,7 @@ var _ scopedBackend = node{}
 
 // keyspaceOfName returns the keyspace whose roles cover a broadcast state, an operator
 // list or a participant: the name up to its last dot.
-func keyspaceOfName(name string) string {
-	if i := strings.LastIndexByte(name, '.'); i >= 0 {
-		return name[:i]
-	}
-	return name
-}
+func keyspaceOfName(name string) string { return nonkeyed.KeyspaceOf(name) }
 
 // checkScope checks the keyspace and the session that a request names.
 func (c *caller) checkScope(request any) error {
@@ -51,6 +47,8 @@ func (c *caller) checkScope(request any) error {
 	case *keelstatepb.ListParticipantsRequest, *keelstatepb.AwaitCheckpointRequest:
 		return nil // the reply is filtered
 	case *keelstatepb.ListStatesRequest:
+		return c.checkListing(r.GetKeyspace())
+	case *keelstatepb.ListQuotasRequest:
 		return c.checkListing(r.GetKeyspace())
 	case *keelstatepb.ListNonKeyedRequest:
 		return c.checkListing(keyspaceOfName(r.GetName()))
@@ -107,6 +105,8 @@ func (c *caller) filter(reply any) {
 	switch r := reply.(type) {
 	case *keelstatepb.ListStatesResponse:
 		r.Declarations = slices.DeleteFunc(r.Declarations, func(d *keelstatepb.Declaration) bool { return !c.Identity.CanRead(d.GetKeyspace()) })
+	case *keelstatepb.ListQuotasResponse:
+		r.Quotas = slices.DeleteFunc(r.Quotas, func(q *keelstatepb.KeyspaceQuota) bool { return !c.Identity.CanRead(q.GetKeyspace()) })
 	case *keelstatepb.ListNonKeyedResponse:
 		r.States = slices.DeleteFunc(r.States, func(s *keelstatepb.NonKeyedInfo) bool { return hidden(s.GetState().GetName()) })
 	case *keelstatepb.ListParticipantsResponse:

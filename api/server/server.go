@@ -23,6 +23,7 @@ import (
 	"github.com/keelstate/keelstate/internal/net/audit"
 	"github.com/keelstate/keelstate/internal/net/certs"
 	"github.com/keelstate/keelstate/internal/net/connlimit"
+	quotas "github.com/keelstate/keelstate/internal/quota"
 	"github.com/keelstate/keelstate/internal/store/memory"
 )
 
@@ -118,6 +119,8 @@ type Server struct {
 	audit   *audit.Log
 	gate    *connlimit.Gate
 	calls   atomic.Int64 // of MaxCalls
+	// quotas is nil if the backend has none.
+	quotas *quotas.Manager
 
 	answers     budget       // of ReadBytes
 	writes      budget       // of WriteBytes
@@ -186,6 +189,10 @@ func New(b Backend, o Options) (*Server, error) {
 	}
 	if t, ok := b.(tuner); ok {
 		keelstatepb.RegisterTuningServer(s.grpc, &tuningService{backend: t})
+	}
+	if q, ok := b.(quotaBackend); ok {
+		s.quotas = q.Quotas()
+		keelstatepb.RegisterQuotasServer(s.grpc, &quotaService{quotas: s.quotas})
 	}
 	if r, ok := b.(rescaler); ok {
 		keelstatepb.RegisterRescaleServer(s.grpc, &rescaleService{backend: r})

@@ -66,7 +66,11 @@ func (s *Server) submit(ctx context.Context, method string, route cluster.Route,
 		if err := s.authorizeWrite(ctx, route, req); err != nil {
 			return err
 		}
-		s.backend.Submit(ctx, route, req, finish)
+		settled, err := s.quotas.Admit(route.Group, req, finish)
+		if err != nil {
+			return err
+		}
+		s.backend.Submit(ctx, route, req, settled)
 		return nil
 	})
 	if err != nil {

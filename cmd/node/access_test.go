@@ -39,13 +39,14 @@ var expectedAccess = []struct{ targets, request, allowed string }{
 	{"/livez /readyz Health.Check Health.List Health.Watch", "", allCallers},
 	{"/metrics", "", "monitor"},
 	{"/ /console/", "", "console"},
-	{"ServerReflection.ServerReflectionInfo Cluster.ListStates NonKeyed.List NonKeyed.WaitForRevision", "", anyClients},
+	{"ServerReflection.ServerReflectionInfo Cluster.ListStates Quotas.ListQuotas NonKeyed.List NonKeyed.WaitForRevision", "", anyClients},
 	{"Cluster.GetTopology Cluster.WatchTopology", "", anyClients + " node"},
 	{"Cluster.OpenSession Cluster.KeepAliveSession Cluster.CloseSession Checkpoints.ListParticipants Checkpoints.AwaitCheckpoint", "", anyWriters},
 	{"Cluster.KeepAliveSession Cluster.CloseSession", "id:77", ""},
-	{"Cluster.ListStates", `keyspace:"own"`, ownReaders},
+	{"Cluster.ListStates Quotas.ListQuotas", `keyspace:"own"`, ownReaders},
 	{"Cluster.DeclareState", `declaration{keyspace:"own" name:"v" kind:STATE_KIND_VALUE key_type:"string" value_type:"string"}`, ownReaders},
 	{"Cluster.DropState", `keyspace:"own" name:"absent"`, "writer"},
+	{"Quotas.SetQuota", `keyspace:"own" stored_bytes:0`, ""},
 	{"Tuning.ExplainState", `keyspace:"own" name:"v"`, ownReaders},
 	{"State.Write", "shard:1 " + ownWrite, "writer"},
 	{"State.Write", "route:true " + ownWrite, "writer"},
@@ -198,6 +199,8 @@ func TestListingsAndSessionsArePrivate(t *testing.T) {
 		noError(t, err)
 		_, err = c.Participate(ctx, keyspace)
 		noError(t, err)
+		_, err = n.client("admin").SetQuota(ctx, keyspace, keel.QuotaChange{StoredBytes: new(uint64(1 << 30))})
+		noError(t, err)
 	}
 	onlyOwn := func(reply fmt.Stringer, err error) {
 		t.Helper()
@@ -209,6 +212,7 @@ func TestListingsAndSessionsArePrivate(t *testing.T) {
 	sessions, checkpoints := keelstatepb.NewClusterClient(conn), keelstatepb.NewCheckpointsClient(conn)
 	onlyOwn(sessions.ListStates(ctx, &keelstatepb.ListStatesRequest{}))
 	onlyOwn(keelstatepb.NewNonKeyedClient(conn).List(ctx, &keelstatepb.ListNonKeyedRequest{}))
+	onlyOwn(keelstatepb.NewQuotasClient(conn).ListQuotas(ctx, &keelstatepb.ListQuotasRequest{}))
 	onlyOwn(checkpoints.ListParticipants(ctx, &keelstatepb.ListParticipantsRequest{}))
 	progress, err := keelstatepb.NewCheckpointsClient(n.dial("admin")).CreateCheckpoint(ctx, &keelstatepb.CreateCheckpointRequest{})
 	noError(t, err)
@@ -226,6 +230,7 @@ func TestListingsAndSessionsArePrivate(t *testing.T) {
 	noError(t, err)
 	n.tryRoute("/metrics", "reader")
 	noError(t, n.logs.has(`"admin action" component=audit identity=admin method=/keelstate.v1.Checkpoints/CreateCheckpoint`))
+	noError(t, n.logs.has(`"admin action" component=audit identity=admin method=/keelstate.v1.Quotas/SetQuota`))
 	noError(t, n.logs.has(`"access denied" component=audit identity=neighbor method=/keelstate.v1.Cluster/CloseSession`))
 	noError(t, n.logs.has(`"access denied" component=audit identity=reader method="GET /metrics"`))
 }
