@@ -80,6 +80,7 @@ type lane struct {
 	broken   bool
 	resuming bool // a goroutine waits to send again
 	cause    cause
+	ramp     ramp
 	failures int // generations without any final answer
 	node     string
 	address  string // of node
@@ -129,7 +130,7 @@ func (l *lane) add(ctx context.Context, w *write) *Error {
 	defer l.mu.Unlock()
 	w.number = l.session.number.Add(1)
 	l.window = append(l.window, w)
-	if l.broken || l.gates > 0 {
+	if l.broken || l.gates > 0 || l.ramp.holding {
 		return nil
 	}
 	if pipe, r, ok := l.targetLocked(); ok {
@@ -171,8 +172,11 @@ func (l *lane) targetLocked() (*writePipe, route, bool) {
 	return nil, r, false
 }
 
-// sendAllLocked sends every open write up to the first gate, in order.
+// sendAllLocked sends every open write that is not in flight, in order, up to the
+// first gate and as far as the ramp allows.
 func (l *lane) sendAllLocked() {
+	limit := l.ramp.limit
+	l.ramp = ramp{}
 	if len(l.window) == 0 {
 		return
 	}
@@ -183,7 +187,11 @@ func (l *lane) sendAllLocked() {
 	previous := uint64(0)
 	for _, w := range l.window {
 		if !w.resolved {
-			if !l.sendLocked(pipe, w, previous, &r) {
+			if !w.flying && limit > 0 && l.inFlight >= limit {
+				l.ramp = ramp{limit: limit, holding: true}
+				return
+			}
+			if !w.flying && !l.sendLocked(pipe, w, previous, &r) {
 				return
 			}
 			previous = w.number
@@ -262,6 +270,7 @@ func (l *lane) answer(w *write, attempt uint64, node, address string, res *keels
 	case w.resolved:
 	case e == nil:
 		w.replayed = res.GetReplayed()
+		l.ramp.succeeded()
 		l.failures, l.why, l.settling = 0, nil, false
 		l.resolveLocked(w, res.GetToken(), nil)
 	case err == nil && e.Code == base.ErrWrongRange.Reason && e.Field == base.FieldAtomic:
@@ -275,6 +284,7 @@ func (l *lane) answer(w *write, attempt uint64, node, address string, res *keels
 	default:
 		l.retryLocked(w, node, e, err, current)
 	}
+	l.refillLocked()
 	l.resumeLocked()
 }
 
@@ -293,8 +303,8 @@ func (l *lane) noteEnded(w *write, attempt uint64, e *Error) {
 func (l *lane) finalLocked(w *write, res *keelstatepb.WriteResult, e *Error) {
 	l.session.client.noteIncarnation(e)
 	w.replayed = res.GetReplayed()
-	if w.maybe && !w.replayed && (denied(e) || e.Code == base.ErrUndeclared.Reason || e.Code == base.ErrIncarnation.Reason) {
-		// The state may have been dropped, or the role lost, after an attempt was applied.
+	if w.maybe && !w.replayed && (denied(e) || e.Code == base.ErrUndeclared.Reason || e.Code == base.ErrIncarnation.Reason || e.Code == base.ErrQuota.Reason) {
+		// The state may have been dropped, the role lost or the cap reached after an attempt was applied.
 		e.Outcome = OutcomeUnknown
 	}
 	l.failures, l.why, l.settling = 0, nil, false
@@ -326,6 +336,9 @@ func (l *lane) retryLocked(w *write, node string, e *Error, err error, current b
 		c.refresh()
 		l.breakLocked(false, retryAfter(e, l.failures))
 	case base.ErrOverloaded.Reason, base.ErrSessionWindow.Reason, base.ErrSessionStale.Reason:
+		if e.Field == base.FieldQuota {
+			l.ramp.limit = rampStart
+		}
 		l.breakLocked(false, e.RetryAfter)
 	default:
 		c.misrouted(l.shard, node, e)
@@ -467,6 +480,7 @@ func (l *lane) withdraw(w *write, ctxErr error) *Error {
 	}
 	e.Outcome = OutcomeNotApplied
 	l.resolveLocked(w, nil, e)
+	l.refillLocked()
 	return e
 }
 
@@ -557,7 +571,8 @@ func final(e *Error, transport error) bool {
 	switch e.Code {
 	case base.ErrPrecondition.Reason, base.ErrInvalid.Reason, base.ErrTooLarge.Reason, base.ErrUndeclared.Reason,
 		base.ErrWrongKind.Reason, base.ErrOutOfRange.Reason, base.ErrConflict.Reason, base.ErrNotFound.Reason,
-		base.ErrUnsupported.Reason, base.ErrIncarnation.Reason, base.ErrSessionForgot.Reason, base.ErrFenced.Reason, base.ErrPosition.Reason:
+		base.ErrUnsupported.Reason, base.ErrIncarnation.Reason, base.ErrSessionForgot.Reason, base.ErrFenced.Reason, base.ErrPosition.Reason,
+		base.ErrQuota.Reason:
 		return true
 	}
 	return false
