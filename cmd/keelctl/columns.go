@@ -92,6 +92,9 @@ var columns = map[string]string{
 	"certs client": certificateColumns,
 	"certs revoke": "revoked file",
 
+	"quota set":  quotaLimitColumns,
+	"quota list": quotaColumns,
+
 	"mark list":    markColumns,
 	"mark release": markColumns,
 

@@ -68,6 +68,7 @@ var lines = [][]string{
 	{"state", "declare", "k", "t", "--kind", "value", "--ttl", "30d", "--ttl-time", "event"}, {"state", "watermark", "k", "1000"},
 	{"state", "list"}, {"mark", "list"}, {"mark", "release", "jobs", "orders", "m1", "--yes"},
 	{"state", "set", "k", "v", "--cache", "off"}, {"state", "explain", "k", "v"}, {"node", "memory", "--by-shard"},
+	{"quota", "set", "k", "--stored-bytes", "1GiB"}, {"quota", "list"},
 	{"state", "drop", "k", "gone", "--dry-run"}, {"state", "drop", "k", "gone", "--yes"},
 	{"value", "set", "k", "v", "7", "--key", "x"}, {"value", "get", "k", "v", "--key", "x"},
 	{"value", "cas", "k", "v", "8", "--key", "x", "--if-equal", "7"},
