@@ -17,10 +17,7 @@ func (h quotaHost) System() (quota.System, error) { return h.n.serving() }
 
 func (h quotaHost) Leads(shard base.GroupID) bool {
 	r, err := h.n.replicaOf(shard)
-	if err == nil {
-		_, err = r.Leading()
-	}
-	return err == nil
+	return err == nil && r.InOffice()
 }
 
 func (h quotaHost) Replicas() map[base.GroupID]quota.Replica {

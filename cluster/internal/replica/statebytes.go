@@ -3,13 +3,21 @@ package replica
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/disk"
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/store/accel"
 )
+
+// InOffice says whether the replica leads and takes writes.
+func (r *Replica) InOffice() bool {
+	_, err := r.Leading()
+	return err == nil
+}
 
 // StateBytes sums up by keyspace what the store holds of some states, and what it has
 // only buffered so far.
@@ -48,6 +56,9 @@ func (r *Replica) Shrink(ctx context.Context, states []*meta.Declaration) error 
 	if !ok || !keepsDeleted && !slices.ContainsFunc(states, func(d *meta.Declaration) bool { return d.TTL.Used() }) {
 		return nil
 	}
+	if err := r.roomToShrink(store.Stats(), states); err != nil {
+		return err
+	}
 	if err := store.Flush(); err != nil {
 		return err
 	}
@@ -60,4 +71,18 @@ func (r *Replica) Shrink(ctx context.Context, states []*meta.Declaration) error 
 		}
 	}
 	return nil
+}
+
+// roomToShrink keeps a compaction that nobody has asked for from filling the disk. A
+// state's old files stay until all its new ones are written.
+func (r *Replica) roomToShrink(stats engine.Stats, states []*meta.Declaration) error {
+	var largest uint64
+	for _, d := range states {
+		largest = max(largest, stats.ByFamilyBytes[engine.FamilyID(d.ID)])
+	}
+	space, err := disk.SpaceOf(r.node.opts.DataDir)
+	if need := 2 * (largest + stats.MemtableBytes); err == nil && space.Free < need {
+		return fmt.Errorf("%d bytes are free and %d may be needed; free some space: %w", space.Free, need, base.ErrDiskFull)
+	}
+	return err
 }
