@@ -19,6 +19,7 @@ const noisyKeyspace = "bench-noisy"
 type quotaBench struct {
 	common
 	rate     uint64
+	factor   float64
 	rounds   int
 	duration time.Duration
 
@@ -33,14 +34,15 @@ func quotaCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd.Context()) }}
 	o.register(cmd)
 	cmd.Flags().Uint64Var(&o.rate, "quota", 1000, "mutations per second and node of the other job")
+	cmd.Flags().Float64Var(&o.factor, "factor", 10, "how many times its quota the other job offers; below 1 shows what its admitted writes cost")
 	cmd.Flags().IntVar(&o.rounds, "rounds", 3, "how often to measure both cases")
 	cmd.Flags().DurationVar(&o.duration, "duration", 10*time.Second, "of each case")
 	return cmd
 }
 
 func (o *quotaBench) run(ctx context.Context) (err error) {
-	if o.rate == 0 || o.rounds < 1 || o.duration <= 0 {
-		return errors.New("give --quota, --rounds and --duration above 0")
+	if o.rate == 0 || o.factor <= 0 || o.rounds < 1 || o.duration <= 0 {
+		return errors.New("give --quota, --factor, --rounds and --duration above 0")
 	}
 	var clients [2]*keel.Client
 	for i := range clients {
@@ -95,7 +97,7 @@ func (o *quotaBench) round(ctx context.Context) error {
 		return err
 	}
 	allowed := o.allowed * time.Since(start).Seconds()
-	return o.show("quota", fmt.Sprintf("beside ten times a quota of %d/s", o.rate), loadAverage(),
+	return o.show("quota", fmt.Sprintf("beside %g times a quota of %d/s", o.factor, o.rate), loadAverage(),
 		figure{"alone p99 ms", alone}, figure{"p99 ms", beside}, figure{"ratio", beside / alone},
 		figure{"offered/quota", float64(offered.Load()-offeredBefore) / allowed}, figure{"applied/quota", float64(applied.Load()-appliedBefore) / allowed})
 }
@@ -113,7 +115,7 @@ func (o *quotaBench) quietP99(ctx context.Context) (float64, error) {
 	return float64(h.ValueAtQuantile(99)) / 1000, nil
 }
 
-// flood offers ten times the quota. A write that finds all of the job's writers busy is
+// flood offers a multiple of the quota. A write that finds all of the job's writers busy is
 // dropped, as a job with a bounded backlog has to.
 func (o *quotaBench) flood(ctx context.Context, wg *sync.WaitGroup, offered, applied *atomic.Int64) {
 	const writers = 2048
@@ -131,7 +133,7 @@ func (o *quotaBench) flood(ctx context.Context, wg *sync.WaitGroup, offered, app
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
 	for start := time.Now(); ctx.Err() == nil; <-tick.C {
-		for due := int64(10 * o.allowed * time.Since(start).Seconds()); offered.Load() < due; {
+		for due := int64(o.factor * o.allowed * time.Since(start).Seconds()); offered.Load() < due; {
 			select {
 			case keys <- offered.Add(1):
 			default:
