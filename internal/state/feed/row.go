@@ -64,7 +64,7 @@ func (o Op) hasUserKey() bool { return o == Put || o == Remove || o == RemoveRan
 func (o Op) hasValue() bool   { return o == Set || o == Append || o == Put }
 func (o Op) hasCount() bool   { return o == DropFirst || o == KeepLast }
 
-func flag(set bool, bit uint64) uint64 {
+func bitIf(set bool, bit uint64) uint64 {
 	if set {
 		return bit
 	}
@@ -73,7 +73,7 @@ func flag(set bool, bit uint64) uint64 {
 
 // Append appends the encoded change.
 func (c *Change) Append(dst []byte) []byte {
-	head := uint64(c.Op-1) | flag(c.Namespace != nil, hasNamespace) | flag(c.Null, isNull) | flag(c.Upper != nil, hasUpper) | flag(c.Expires != 0, hasExpiry)
+	head := uint64(c.Op-1) | bitIf(c.Namespace != nil, hasNamespace) | bitIf(c.Null, isNull) | bitIf(c.Upper != nil, hasUpper) | bitIf(c.Expires != 0, hasExpiry)
 	dst = varint.AppendBytes(append(dst, byte(head)), c.Key)
 	if c.Namespace != nil {
 		dst = varint.AppendBytes(dst, c.Namespace)
