@@ -22,7 +22,8 @@ type share struct {
 
 func (s *share) rate() amount { return amount{s.quota.MutationsPerSecond, s.quota.BytesPerSecond} }
 
-// sharesOf leaves out watermarks: they go to every shard, and cleanup waits for them.
+// sharesOf leaves out watermarks: they go to every shard, and cleanup waits for them. A job's
+// own records are free too, so that a new worker fences the old one at once.
 func (m *Manager) sharesOf(v *meta.View, req *raftfsm.Request) (shares []share) {
 	var q *meta.Quota
 	var one *raftfsm.Request
@@ -34,7 +35,7 @@ func (m *Manager) sharesOf(v *meta.View, req *raftfsm.Request) (shares []share) 
 				q = v.Quota(d.Keyspace)
 			}
 		}
-		if q == nil || mu.Op == state.OpWatermark {
+		if q == nil || mu.Op == state.OpWatermark || mu.Op.OfGroup() {
 			continue
 		}
 		at := slices.IndexFunc(shares, func(s share) bool { return s.quota == q })
@@ -42,7 +43,9 @@ func (m *Manager) sharesOf(v *meta.View, req *raftfsm.Request) (shares []share) 
 			at, shares = len(shares), append(shares, share{quota: q})
 		}
 		s := &shares[at]
-		s.cost[mutations] += uint64(max(len(mu.Elements)+len(mu.Entries), 1))
+		if s.cost[mutations]++; mu.Op != state.OpMapRemoveRange { // its elements are its bounds
+			s.cost[mutations] += uint64(max(len(mu.Elements)+len(mu.Entries)-1, 0))
+		}
 		s.cost[bytes] += uint64(bytesOf(&mu.Mutation))
 		if q.StoredBytes > 0 && !s.adds {
 			if one == nil {
