@@ -3,6 +3,7 @@ import unittest
 from pathlib import Path
 
 from keelstate import BOOL, BYTES, FLOAT64, INT32, INT64, JSON, RAW_JSON, STRING, InvalidArgument, tuple_of
+from keelstate._keygroups import key_hashes
 
 VECTORS = json.loads((Path(__file__).parents[3] / "keygroup/testdata/vectors.json").read_bytes())
 SCALARS = {c.type_name: c for c in (BOOL, BYTES, FLOAT64, INT32, INT64, RAW_JSON, STRING)}
@@ -18,8 +19,15 @@ class Codecs(unittest.TestCase):
         for vector in VECTORS["keys"] + VECTORS["values"]:
             codec, encoded = codec_of(vector["type"]), bytes.fromhex(vector["encoded_hex"])
             self.assertEqual(codec.encode(codec.decode(encoded)), encoded, vector)
+            self.assertEqual(codec._encode_all([codec.decode(encoded)] * 2), [encoded] * 2, vector)
             if parse := PARSERS.get(vector["type"]):
                 self.assertEqual(codec.encode(parse(vector["text"])), encoded, vector)
+
+    def test_key_groups(self):
+        for vector in VECTORS["keys"] * 2:  # the second time from the cache
+            found = key_hashes(vector["type"])[bytes.fromhex(vector["encoded_hex"])]
+            self.assertEqual((found, found % 128, found % 32768),
+                             (vector["mix"], vector["group_m128"], vector["group_m32768"]), vector)
 
     def test_invalid_encodings(self):
         for vector in VECTORS["invalid_encodings"]:
@@ -36,3 +44,5 @@ class Codecs(unittest.TestCase):
         ]:
             with self.assertRaisesRegex(InvalidArgument, "cannot encode", msg=repr(value)):
                 codec.encode(value)
+            with self.assertRaisesRegex(InvalidArgument, "cannot encode", msg=repr(value)):
+                codec._encode_all([value])

@@ -4,7 +4,8 @@ import json
 import math
 import reprlib
 import struct
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import Any, Generic, TypeVar
 
 from ._errors import invalid
@@ -30,11 +31,28 @@ class Codec(Generic[T]):
         except (TypeError, ValueError, OverflowError) as e:
             raise invalid(f"cannot encode {reprlib.repr(value)} as {self.type_name}: {e}") from e
 
+    def _encode_all(self, values: Sequence[T]) -> list[bytes]:
+        return list(map(self.encode, values))
+
     def decode(self, data: bytes) -> T:
         try:
             return self._decode(data)
         except ValueError as e:
             raise invalid(f"cannot decode {reprlib.repr(data)} as {self.type_name}: {e}") from e
+
+
+class _Bulk(Codec[T]):
+    """Encodes many values of exactly one class without a Python call for each."""
+
+    def __init__(self, plain: Codec[T], exact: type, bulk: Callable[[Sequence[T]], list[bytes]]) -> None:
+        super().__init__(plain.type_name, plain._encode, plain._decode)
+        self._exact, self._bulk = {exact}, bulk
+
+    def _encode_all(self, values: Sequence[T]) -> list[bytes]:
+        if set(map(type, values)) == self._exact:
+            with suppress(ValueError, OverflowError):  # encode names the value
+                return self._bulk(values)
+        return super()._encode_all(values)
 
 
 def _expect(value: T, *types: type) -> T:
@@ -50,14 +68,15 @@ def _unsigned(data: bytes, size: int) -> int:
 
 
 def _integer(bits: int) -> Codec[int]:
-    bias = 1 << bits - 1
+    bias, size = 1 << bits - 1, bits // 8
 
     def encode(value: int) -> bytes:
         if not -bias <= _expect(value, int) < bias:
             raise ValueError(f"the range is {-bias} to {bias - 1}")
-        return (value + bias).to_bytes(bits // 8, "big")
+        return (value + bias).to_bytes(size, "big")
 
-    return Codec(f"int{bits}", encode, lambda data: _unsigned(data, bits // 8) - bias)
+    plain = Codec(f"int{bits}", encode, lambda data: _unsigned(data, size) - bias)
+    return _Bulk(plain, int, lambda values: [(value + bias).to_bytes(size, "big") for value in values])
 
 
 def _decode_bool(data: bytes) -> bool:
@@ -101,8 +120,10 @@ def _encode_json(value: object) -> bytes:
     return text.translate(_JSON_ESCAPES).encode()
 
 
-STRING: Codec[str] = Codec("string", lambda value: _expect(value, str).encode(), bytes.decode)
-BYTES: Codec[bytes] = Codec("bytes", lambda value: bytes(_expect(value, bytes, bytearray)), bytes)
+STRING: Codec[str] = _Bulk(Codec("string", lambda value: _expect(value, str).encode(), bytes.decode),
+                           str, lambda values: list(map(str.encode, values)))
+BYTES: Codec[bytes] = _Bulk(Codec("bytes", lambda value: bytes(_expect(value, bytes, bytearray)), bytes),
+                            bytes, list)
 INT32 = _integer(32)
 INT64 = _integer(64)
 BOOL: Codec[bool] = Codec("bool", lambda value: bytes([_expect(value, bool)]), _decode_bool)
