@@ -2,13 +2,17 @@
 
 import os
 import subprocess
+import time
 import unittest
 from contextlib import contextmanager
+from pathlib import Path
 
 import keelstate
+from keelstate.testing import Node
 
 ENDPOINTS = os.environ["KEELSTATE_ENDPOINTS"].split(",")
 CERTS_DIR = os.environ.get("KEELSTATE_CERTS_DIR")
+NODE = Path(os.environ["KEELCTL"]).with_name("node")
 
 
 def keelctl(*args):
@@ -16,17 +20,39 @@ def keelctl(*args):
     return subprocess.run(command, check=True, stdout=subprocess.PIPE, encoding="utf-8").stdout
 
 
+def until(condition):
+    deadline = time.monotonic() + 90
+    while not condition():
+        if time.monotonic() > deadline:
+            raise AssertionError("the condition never held")
+        time.sleep(0.002)
+
+
 class ClusterTest(unittest.TestCase):
+    endpoints = ENDPOINTS
+
     def setUp(self):
         self.name = self.id().rpartition(".")[2]
         self.client = self.connect()
         self.space = self.client.keyspace(self.name, keelstate.STRING)
 
-    def connect(self, endpoints=ENDPOINTS, timeout=90, certs_dir=CERTS_DIR):
-        return self.enterContext(keelstate.Client(endpoints, timeout=timeout, certs_dir=certs_dir))
+    def connect(self, endpoints=None, timeout=90, certs_dir=CERTS_DIR, **options):
+        return self.enterContext(
+            keelstate.Client(endpoints or self.endpoints, timeout=timeout, certs_dir=certs_dir, **options))
 
     @contextmanager
     def fails(self, reason, text="", kind=keelstate.Error):
         with self.assertRaisesRegex(keelstate.Error, text) as raised:
-            yield
+            yield raised
         self.assertEqual((type(raised.exception), raised.exception.reason), (kind, reason), raised.exception)
+
+
+class NodeTest(ClusterTest):
+    """Each test has a node of its own with two shards, which it may split, merge and roll back."""
+
+    def setUp(self):
+        self.endpoints = [self.enterContext(Node(NODE)).endpoint]
+        super().setUp()
+
+    def keelctl(self, *args):
+        return keelctl("--endpoints", self.endpoints[0], *map(str, args))

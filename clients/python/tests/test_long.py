@@ -46,7 +46,7 @@ class Long(ClusterTest):
         self.client.commit(*(log.at(second(n)).add_op("k", n) for n in range(20)))
         for _ in range(2):
             log.at(second(1000)).add("k", *[-1] * 9000)
-        read, calls = log._api.read, []
+        read, calls = log._api.routed.read, []
 
         def read_then_expire(*queries: Any, **options: Any) -> Any:
             result = read(*queries, **options)
@@ -54,7 +54,7 @@ class Long(ClusterTest):
             calls.append(queries)
             return result
 
-        with mock.patch.object(log._api, "read", read_then_expire):
+        with mock.patch.object(log._api.routed, "read", read_then_expire):
             self.assertEqual(log.get("k"), [*range(20), *[-1] * 18_000])
         self.assertEqual(len(calls), 2)
 

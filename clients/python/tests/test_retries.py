@@ -41,7 +41,7 @@ def losing_replies(count, then=lambda request: None):
 class Retries(ClusterTest):
     def end_session(self, session):
         reply, request = cluster_pb2.CloseSessionResponse, cluster_pb2.CloseSessionRequest(id=session)
-        self.client._connection.call("Cluster/CloseSession", request, reply)
+        self.client._api.connection.call("Cluster/CloseSession", request, reply)
         for endpoint in ENDPOINTS:  # listing states makes the node catch up
             self.connect(endpoint).keyspace(self.name, STRING).list("l", INT64)
 
@@ -83,7 +83,7 @@ class Retries(ClusterTest):
     def test_idle_session_is_renewed_or_replaced(self):
         log = self.space.list("l", INT64)
         log.add("k", 1)
-        (session,) = self.client._sessions._idle
+        (session,) = self.client._api.sessions._idle
         session.renewed -= 3600
         log.add("k", 2)
         self.end_session(session.id)

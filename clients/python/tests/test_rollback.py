@@ -20,7 +20,7 @@ class Rollback(ClusterTest):
         number = json.loads(keelctl("checkpoint", "create", "-o", "json"))["number"]
         state.add("a", 1)
         state.add("b", 1)
-        read, parts = state._api.read, []
+        read, parts = state._api.routed.read, []
 
         def one_at_a_time(*queries: Any, **options: Any) -> Any:
             if len(queries) > 1:
@@ -30,7 +30,7 @@ class Rollback(ClusterTest):
                 keelctl("checkpoint", "rollback", str(number), "--yes")
             return parts[-1]
 
-        with mock.patch.object(state._api, "read", one_at_a_time):
+        with mock.patch.object(state._api.routed, "read", one_at_a_time):
             self.assertEqual(state.get_many(["a", "b"]), [None, None])
 
     def test_each_client_is_told_once(self) -> None:
@@ -50,7 +50,7 @@ class Rollback(ClusterTest):
             else:
                 write(clients[name])
         keelctl("checkpoint", "rollback", str(number), "--yes")
-        for session in clients["renewed"]._sessions._idle:
+        for session in clients["renewed"]._api.sessions._idle:
             session.renewed -= 3600
 
         for name, write in writes.items():

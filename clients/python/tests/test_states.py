@@ -9,6 +9,14 @@ from keelstate import (
 from support import ENDPOINTS, ClusterTest
 
 
+def load_tests(loader, tests, pattern):
+    """tests/crashtest names this module, and gets these with it."""
+    tests.addTests(loader.loadTestsFromNames([
+        "test_batches", "test_pipeline", "test_reshape", "test_scans", "test_joins", "test_nonkeyed",
+        "test_aio", "test_testing"]))
+    return tests
+
+
 class States(ClusterTest):
     def test_readme(self):
         example = (Path(__file__).parents[1] / "README.md").read_text().split("```python")[1].split("```")[0]
@@ -51,7 +59,7 @@ class States(ClusterTest):
     def test_list_replaced_between_pages(self):
         log = self.space.list("l", INT64)
         log.update("k", [1] * 10_001)
-        read, replacements = log._api.read, [[2] * 10_002]
+        read, replacements = log._api.routed.read, [[2] * 10_002]
 
         def read_then_replace(*queries, **options):
             answers = read(*queries, **options)
@@ -59,7 +67,7 @@ class States(ClusterTest):
                 log.update("k", replacements.pop())
             return answers
 
-        with mock.patch.object(log._api, "read", read_then_replace):
+        with mock.patch.object(log._api.routed, "read", read_then_replace):
             self.assertEqual(sum(log.get("k")), 2 * 10_002)
 
     def test_map(self):
@@ -151,3 +159,23 @@ class States(ClusterTest):
         self.client.close()
         with self.fails("closed"):
             log.get("k")
+
+
+class DirectStates(ClusterTest):
+    """The same calls on the streams to the leaders."""
+
+    def connect(self, **options):
+        return super().connect(direct=True, **options)
+
+    def setUp(self):
+        super().setUp()
+        self.name += "_direct"
+        self.space = self.client.keyspace(self.name, STRING)
+
+    test_value = States.test_value
+    test_commit_is_atomic = States.test_commit_is_atomic
+    test_list = States.test_list
+    test_map = States.test_map
+    test_reducing_and_aggregating = States.test_reducing_and_aggregating
+    test_large_values = States.test_large_values
+    test_mistakes_are_named = States.test_mistakes_are_named

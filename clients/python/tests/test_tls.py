@@ -32,9 +32,16 @@ class TLS(ClusterTest):
             with self.fails("permission_denied", "--write"):
                 value.set("k", -1)
             self.assertEqual(value.get("k"), n)
-            value._api = self.connect(endpoint, certs_dir=outsider)._routed  # it could not open the state
+            value._api = self.connect(endpoint, certs_dir=outsider)._api  # it could not open the state
             with self.fails("permission_denied", "--read"):
                 value.get("k")
+
+    def test_roles_hold_on_the_streams(self):
+        self.open(CERTS_DIR, direct=True).set("k", 1)
+        value = self.open(issue("streaming", "--read", self.name, "--write", "other"), direct=True)
+        with self.fails("permission_denied", "--write"):
+            value.set("k", 2)
+        self.assertEqual((value.get("k"), [item.value for item in value.scan()]), (1, [1]))
 
     def test_plaintext_is_refused(self):
         with self.fails("unauthenticated", "requires TLS.*set certs_dir"):

@@ -1,15 +1,25 @@
-"""A typed client for Keelstate. Start with Client."""
+"""A typed client for Keelstate. Start with Client, or with keelstate.aio.Client for asyncio."""
 
-from ._broadcast import Broadcast, Update
-from ._client import Client
+from ._batch import PartResult, Result
+from ._blocking import (
+    Batch, Broadcast, Client, Fold, Join, Joiner, Keyspace, List, Map, Mirror, OperatorList, Pending,
+    ReadBatch, Value)
+from ._broadcast import Update
 from ._codecs import BOOL, BYTES, FLOAT64, INT32, INT64, JSON, RAW_JSON, STRING, Codec, tuple_of
-from ._errors import Error, InvalidArgument, OutcomeUnknown, PreconditionFailed
-from ._keyspace import TTL, Keyspace
-from ._states import Fold, Item, List, Map, Value
+from ._errors import Error, InvalidArgument, OutcomeUnknown, PartlyApplied, PreconditionFailed
+from ._join import JoinDecodeError, JoinRow
+from ._joinsend import JoinRecord, JoinRefused
+from ._keyspace import TTL
+from ._operations import Mutations, Query
+from ._readbatch import Answer
+from ._states import Item, KeyItem, ScanItem
 
 __all__ = [
     "Client", "Keyspace", "TTL",
-    "Value", "List", "Map", "Fold", "Item", "Broadcast", "Update",
+    "Value", "List", "Map", "Fold", "Item", "KeyItem", "ScanItem",
+    "Batch", "Mutations", "Pending", "Result", "PartResult", "ReadBatch", "Query", "Answer",
+    "Join", "Joiner", "JoinRecord", "JoinRow", "Broadcast", "Update", "Mirror", "OperatorList",
     "Codec", "BOOL", "BYTES", "FLOAT64", "INT32", "INT64", "JSON", "RAW_JSON", "STRING", "tuple_of",
-    "Error", "InvalidArgument", "OutcomeUnknown", "PreconditionFailed",
+    "Error", "InvalidArgument", "OutcomeUnknown", "PartlyApplied", "PreconditionFailed",
+    "JoinDecodeError", "JoinRefused",
 ]

@@ -1,19 +1,18 @@
-"""Broadcast state: a small map of which every node has a copy."""
+"""The logic of broadcast state: a small map of which every node has a copy."""
 
 import reprlib
-from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
-from contextlib import suppress
+from collections.abc import AsyncGenerator, Callable, Generator, Iterable, Iterator, Mapping
+from contextlib import aclosing, suppress
 from dataclasses import dataclass
 from typing import Any, Generic
 
 import grpc
 
-from ._codecs import Codec
-from ._connection import Attempt, Connection
-from ._era import Era
+from ._api import Api
+from ._codecs import Codec, check_codecs
+from ._connection import Attempt
 from ._errors import Error, invalid
 from ._fork import using_grpc
-from ._sessions import Sessions
 from ._states import K, V
 from .v1 import nonkeyed_pb2 as pb
 
@@ -39,74 +38,58 @@ def _join_pages(stream: Iterator[pb.BroadcastPage]) -> pb.BroadcastPage:
     return whole
 
 
-def _note_read(era: Era, position: pb.NonKeyedPosition) -> None:
-    if position.HasField("incarnation"):
-        era.saw(position.incarnation)
-
-
-class Broadcast(Generic[K, V]):
-    """Writes return their revision. The value None is an entry that is present and null.
-
-    Reads come from one node's memory and are never older than what this client has seen.
-    With `linearizable` they also show every acknowledged write of other clients.
-    """
-
-    def __init__(self, connection: Connection, sessions: Sessions, name: str,
-                 keys: Codec[K], values: Codec[V]) -> None:
-        self._connection, self._sessions, self._keys, self._values = connection, sessions, keys, values
+class BroadcastCore(Generic[K, V]):
+    def __init__(self, api: Api, name: str, keys: Codec[K], values: Codec[V]) -> None:
+        check_codecs(keys=keys, values=values)
+        self._api, self._connection, self._keys, self._values = api, api.connection, keys, values
         self._state = pb.NonKeyedState(
             name=name, kind="broadcast", key_type=keys.type_name, value_type=values.type_name)
 
-    def put(self, key: K, value: V | None) -> int:
-        return self.put_all({key: value})
-
-    def put_all(self, entries: Mapping[K, V | None], *, replace: bool = False) -> int:
-        """Write the entries atomically. With `replace`, remove all others."""
-        return self._write(pb.NON_KEYED_OP_REPLACE if replace else pb.NON_KEYED_OP_ADD, [
+    async def _put_all(self, entries: Mapping[K, V | None], replace: bool = False) -> int:
+        return await self._write(pb.NON_KEYED_OP_REPLACE if replace else pb.NON_KEYED_OP_ADD, [
             pb.BroadcastEntry(key=self._keys.encode(key), null=value is None,
                               value=None if value is None else self._values.encode(value))
             for key, value in entries.items()])
 
-    def remove(self, *keys: K) -> int:
+    async def _remove(self, keys: Iterable[K]) -> int:
         entries = [pb.BroadcastEntry(key=self._keys.encode(key), removed=True) for key in keys]
-        return self._write(pb.NON_KEYED_OP_ADD, entries)
+        return await self._write(pb.NON_KEYED_OP_ADD, entries)
 
-    def clear(self) -> int:
-        return self.put_all({}, replace=True)
-
-    def get(self, key: K, *, linearizable: bool = False) -> V | None:
-        entry = self._entry(key, linearizable)
+    async def _get(self, key: K, linearizable: bool) -> V | None:
+        entry = await self._entry(key, linearizable)
         return None if entry is None else self._decode(entry)
 
-    def contains(self, key: K, *, linearizable: bool = False) -> bool:
-        return self._entry(key, linearizable) is not None
-
-    def entries(self, *, linearizable: bool = False) -> dict[K, V | None]:
-        """Return the whole map at one revision."""
+    async def _entries(self, linearizable: bool) -> dict[K, V | None]:
         era = self._connection.eras.current
-        _, stream, page = self._open_watch(linearizable, copy_only=True)
+        _, stream, page = await self._api.blocking(lambda: self._open_watch(linearizable, copy_only=True))
         stream.cancel()
-        _note_read(era, page.position)
+        self._api.saw_non_keyed(page.position, era)
         return self._update(page).entries
 
-    def watch(self, *,
-              on_error: Callable[[Error], object] | None = None) -> Generator[Update[K, V], None, None]:
-        """Yield a full copy and then every write in order, across node failures.
+    async def _watch(
+            self, on_error: Callable[[Error], object] | None) -> AsyncGenerator[Iterable[Update[K, V]], None]:
+        async with aclosing(self._api.waiter.iterate(self._pages(on_error is not None))) as pages:
+            async for page in pages:
+                errors = [page] if isinstance(page, Error) else []
+                updates = []
+                if not isinstance(page, Error) and (page.full or page.entries):
+                    updates.append(self._update(page, errors.append if on_error else None))
+                if on_error:
+                    for error in errors:
+                        await self._api.waiter.finish(on_error(error))
+                yield updates
 
-        Another full copy follows a rollback, or comes if the reader falls too far behind.
-
-        An error ends the watch, unless you give `on_error`. That is called instead, and the watch
-        continues once the cause is gone. An entry that cannot be decoded then counts as removed.
-        """
+    def _pages(self, tolerant: bool) -> Generator[pb.BroadcastPage | Error, None, None]:
+        """Yield whole revisions, and a report each second. If `tolerant`, yield errors too, and go on."""
         after: pb.Revision | None = None
         while True:
             try:
                 address, stream, page = self._open_watch(False, after=after)
             except Error as e:
                 if after is None or e.reason not in ("compacted", "rolled_back"):
-                    if on_error is None or e.reason == "closed":
+                    if not tolerant or e.reason == "closed":
                         raise
-                    on_error(e)
+                    yield e
                     self._connection.pause(_WATCH_RETRY_SECONDS)
                 after = None
                 continue
@@ -114,9 +97,8 @@ class Broadcast(Generic[K, V]):
                 with using_grpc():  # one of gRPC's threads serves the stream while the caller has an update
                     while True:
                         after = page.position.revision
-                        if page.full or page.entries:
-                            yield self._update(page, on_error)
-                            self._connection.check_process()
+                        yield page
+                        self._connection.check_process()
                         if page.leaderless:
                             self._connection.leave(address)
                         page = _join_pages(stream)
@@ -134,25 +116,20 @@ class Broadcast(Generic[K, V]):
 
         return self._connection.run(start)
 
-    def _write(self, op: pb.NonKeyedOp, entries: Iterable[pb.BroadcastEntry]) -> int:
+    async def _write(self, op: pb.NonKeyedOp, entries: Iterable[pb.BroadcastEntry]) -> int:
         request = pb.NonKeyedWriteRequest(state=self._state, op=op, entries=entries)
-        return self._saw(self._sessions.write("NonKeyed/Write", request, pb.NonKeyedPosition))
+        return await self._api.write_non_keyed(request)
 
-    def _entry(self, key: K, linearizable: bool) -> pb.BroadcastEntry | None:
+    async def _entry(self, key: K, linearizable: bool) -> pb.BroadcastEntry | None:
         request = pb.GetBroadcastEntryRequest(
             state=self._state, key=self._keys.encode(key), freshness=self._fresh(linearizable))
         era = self._connection.eras.current
-        reply = self._connection.call("NonKeyed/GetEntry", request, pb.GetBroadcastEntryResponse)
-        _note_read(era, reply.position)
-        self._saw(reply.position)
+        reply = await self._api.call("NonKeyed/GetEntry", request, pb.GetBroadcastEntryResponse)
+        self._api.saw_non_keyed(reply.position, era)
         return reply.entry if reply.HasField("entry") else None
 
     def _fresh(self, linearizable: bool) -> pb.Freshness:
         return pb.Freshness(seen=self._connection.revision, linearizable=linearizable)
-
-    def _saw(self, position: pb.NonKeyedPosition) -> int:
-        self._connection.saw(position.revision.number, position.barrier)
-        return position.revision.number
 
     def _decode(self, entry: pb.BroadcastEntry) -> V | None:
         key = self._keys.decode(entry.key)
@@ -164,7 +141,7 @@ class Broadcast(Generic[K, V]):
 
     def _update(self, page: pb.BroadcastPage,
                 on_error: Callable[[Error], object] | None = None) -> Update[K, V]:
-        update: Update[K, V] = Update(self._saw(page.position), page.full, {}, [])
+        update: Update[K, V] = Update(self._api.saw_non_keyed(page.position), page.full, {}, [])
         for entry in page.entries:
             try:
                 if not entry.removed:

@@ -4,7 +4,7 @@ import os
 import random
 import threading
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
@@ -21,7 +21,7 @@ T = TypeVar("T")
 M = TypeVar("M", bound=Message)
 
 _MAX_MESSAGE_BYTES = 16 << 20
-_ATTEMPT_SECONDS = 5.0
+ATTEMPT_SECONDS = 5.0
 _TOPOLOGY_SECONDS = 30.0
 _CHANNEL_OPTIONS = [
     ("grpc.max_receive_message_length", _MAX_MESSAGE_BYTES),
@@ -40,7 +40,7 @@ class Attempt:
 
     address: str
     channel: Any
-    seconds: float
+    seconds: float | None
     cluster: str
 
     def call(self, method: str, request: Message, reply: type[M]) -> M:
@@ -50,10 +50,17 @@ class Attempt:
     def stream(self, method: str, request: Message, reply: type[Message]) -> Any:
         return self._invoke(self.channel.unary_stream, method, request, reply)
 
+    def exchange(self, method: str, requests: Iterator[bytes], reply: type[Message]) -> Any:
+        """Open a stream in both directions. It has no deadline."""
+        stub = self.channel.stream_stream("/keelstate.v1." + method, response_deserializer=reply.FromString)
+        return stub(requests, metadata=self._metadata())
+
+    def _metadata(self) -> list[tuple[str, str]]:
+        return [("keelstate-cluster", self.cluster)] if self.cluster else []
+
     def _invoke(self, bind: Any, method: str, request: Message, reply: type[Message]) -> Any:
         stub = bind("/keelstate.v1." + method, response_deserializer=reply.FromString)
-        metadata = [("keelstate-cluster", self.cluster)] if self.cluster else []
-        return stub(request.SerializeToString(), timeout=self.seconds, metadata=metadata)
+        return stub(request.SerializeToString(), timeout=self.seconds, metadata=self._metadata())
 
 
 class Connection:
@@ -103,12 +110,12 @@ class Connection:
 
     def _retry(self, send: Callable[[Attempt], T], deadline: float, writes: bool,
                also: tuple[str, ...] = ()) -> T:
-        maybe_applied, pause, seconds = False, 0.01, _ATTEMPT_SECONDS
+        maybe_applied, pause, seconds = False, 0.01, ATTEMPT_SECONDS
         untrusted: set[str] = set()
         while True:
             try:
                 with using_grpc():
-                    attempt = self._attempt(min(seconds, deadline - time.monotonic()))
+                    attempt = self.attempt(min(seconds, deadline - time.monotonic()))
                     return send(attempt)
             except grpc.RpcError as e:
                 detail = detail_of(e, attempt.address)
@@ -138,11 +145,23 @@ class Connection:
             self._closed.wait(wait)
             pause = min(2 * pause, 0.25)
 
-    def _attempt(self, seconds: float) -> Attempt:
+    def addresses(self) -> list[str]:
+        """Return the known nodes. Those that have failed come last."""
+        with self._lock:
+            return list(self._addresses)
+
+    def explain(self, error: Any, attempt: Attempt) -> common_pb2.ErrorDetail:
+        """Describe the failure of an attempt at a chosen node, and load certificates that may mend it."""
+        detail = detail_of(error, attempt.address)
+        if detail.reason in ("unavailable", "unauthenticated") and self._reload_certs(attempt):
+            detail.reason, detail.retryable = "unavailable", True
+        return detail
+
+    def attempt(self, seconds: float, address: str = "") -> Attempt:
         with self._lock:
             if self._closed.is_set():
                 raise ValueError("closed")
-            address = self._addresses[0]
+            address = address or self._addresses[0]
             if address not in self._channels:
                 self._channels[address] = self._dial(address)
             return Attempt(address, self._channels[address], seconds, self._cluster)

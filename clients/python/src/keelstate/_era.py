@@ -37,9 +37,12 @@ class Eras:
         self._lock = threading.Lock()
 
     @contextmanager
-    def writing(self) -> Iterator[Era]:
-        """Run a write. Once it has raised rolled_back, new calls belong to the next era."""
-        era = self.current
+    def writing(self, began: Era | None = None) -> Iterator[Era]:
+        """Run a write, or wait for one. Once it has raised rolled_back, new calls belong to the next era.
+
+        Enter this in the caller's thread or task: an error that nobody receives must not end an era.
+        """
+        era = began or self.current
         try:
             yield era
         except Error as e:

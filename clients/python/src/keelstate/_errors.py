@@ -1,10 +1,13 @@
 """The client's exceptions, and how gRPC errors become them."""
 
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from google.protobuf import any_pb2, empty_pb2, unknown_fields
 
 from .v1 import common_pb2
+
+if TYPE_CHECKING:
+    from ._batch import Result
 
 _STATUS_DETAILS = 3  # the field number of google.rpc.Status.details
 # gRPC reports a failed handshake as unavailable, with the cause only in its text.
@@ -19,8 +22,12 @@ _TLS_HINTS = {
 class Error(Exception):
     """A call failed. It had no effect, unless this is an OutcomeUnknown.
 
-    `reason` is one of the stable names in docs/errors.md.
+    `reason` is one of the stable names in docs/errors.md. If a batch was sent, `result` says what became
+    of each part. `ordinal` is the position in its batch of the mutation or condition at fault, if one is.
     """
+
+    result: "Result | None" = None
+    ordinal: int | None = None
 
     def __init__(self, reason: str, message: str, field: str = "") -> None:
         super().__init__(reason, message, field)
@@ -42,6 +49,20 @@ class OutcomeUnknown(Error):
     """A write may have been applied, or may still be. Calling again may apply it twice."""
 
 
+class PartlyApplied(OutcomeUnknown):
+    """Some parts of a batch were applied, and the others were not. `result` tells them apart."""
+
+
+def closed() -> Error:
+    return Error("closed", "the client is closed")
+
+
+def refusal(reason: str, message: str, field: str = "", retryable: bool = False) -> common_pb2.ErrorDetail:
+    """Describe a failure that the client has found by itself."""
+    return common_pb2.ErrorDetail(reason=reason, message=message, field=field, retryable=retryable,
+                                  outcome=common_pb2.OUTCOME_NOT_APPLIED)
+
+
 def invalid(message: str, field: str = "") -> InvalidArgument:
     return InvalidArgument("invalid_argument", message, field)
 
@@ -52,7 +73,10 @@ def from_detail(detail: common_pb2.ErrorDetail, unknown: bool = False) -> Error:
     message = "; ".join(filter(None, (detail.message, detail.hint)))
     if detail.reason == "unauthenticated":
         message = message.replace("--certs-dir", "certs_dir")
-    return kind(detail.reason, message, detail.field)
+    error = kind(detail.reason, message, detail.field)
+    if detail.has_ordinal:
+        error.ordinal = detail.ordinal
+    return error
 
 
 def detail_of(error: Any, address: str) -> common_pb2.ErrorDetail:

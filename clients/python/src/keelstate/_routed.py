@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 
 from ._connection import Connection
+from ._era import Era
 from ._errors import Error, from_detail
 from ._sessions import Sessions
 from .v1 import state_pb2 as pb
@@ -42,18 +43,17 @@ class Routed:
         half = len(queries) // 2
         return self._read_parts(queries[:half], deadline) + self._read_parts(queries[half:], deadline)
 
-    def write(self, *mutations: pb.Mutation, conditions: Iterable[pb.Precondition] = (),
-              in_session: bool = True) -> None:
+    def write(self, mutations: Iterable[pb.Mutation], conditions: Iterable[pb.Precondition], era: Era,
+              in_session: bool) -> None:
         request = pb.WriteRequest(
             route=True, mutations=mutations, preconditions=conditions,
             metadata_revision=self.connection.revision, barrier_seen=self.connection.barrier)
         if in_session:
-            result = self._sessions.write("State/Write", request, pb.WriteResult)
+            result = self._sessions.write("State/Write", request, pb.WriteResult, era)
         else:
-            with self.connection.eras.writing() as era:
-                if era.incarnation is not None:
-                    request.incarnation, request.exact_incarnation = era.incarnation, True
-                result = self.connection.call("State/Write", request, pb.WriteResult, writes=True,
-                                              also=() if request.exact_incarnation else ("rolled_back",))
-                era.saw(result.token.incarnation)
+            if era.incarnation is not None:
+                request.incarnation, request.exact_incarnation = era.incarnation, True
+            result = self.connection.call("State/Write", request, pb.WriteResult, writes=True,
+                                          also=() if request.exact_incarnation else ("rolled_back",))
+            era.saw(result.token.incarnation)
         self.connection.saw(barrier=result.token.barrier)

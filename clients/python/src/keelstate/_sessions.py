@@ -15,11 +15,14 @@ _CLOSE_SECONDS = 2.0
 
 
 @dataclass
-class _Session:
+class Session:
     id: int
     renewed: float
     incarnation: int  # the only one in which its writes can apply
     sequence: int = 0
+
+    def due(self) -> bool:
+        return time.monotonic() - self.renewed >= _RENEW_SECONDS
 
 
 class Sessions:
@@ -27,49 +30,47 @@ class Sessions:
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
-        self._idle: deque[_Session] = deque()  # its appends and pops are thread-safe
+        self._idle: deque[Session] = deque()  # its appends and pops are thread-safe
 
     def write(self, method: str, request: state_pb2.WriteRequest | nonkeyed_pb2.NonKeyedWriteRequest,
-              reply: type[M]) -> M:
+              reply: type[M], era: Era) -> M:
         deadline = self._connection.deadline()
-        with self._connection.eras.writing() as era:
-            session = self._borrow(era, deadline)
-            try:
-                era.check(session.incarnation)
-                era.saw(session.incarnation)
-                session.sequence += 1
-                request.session, request.sequence = session.id, session.sequence
-                return self._connection.call(method, request, reply, deadline, writes=True)
-            except Error as e:
-                if e.reason in ("session_ended", "rolled_back"):
-                    for suspect in (session, *self._idle.copy()):
-                        suspect.renewed -= _RENEW_SECONDS
-                if e.reason == "session_ended":
-                    era.check(self._incarnation_now(deadline), type(e))
-                raise
-            finally:
-                self._idle.append(session)
+        session = self._borrow(era, deadline)
+        try:
+            era.check(session.incarnation)
+            era.saw(session.incarnation)
+            session.sequence += 1
+            request.session, request.sequence = session.id, session.sequence
+            return self._connection.call(method, request, reply, deadline, writes=True)
+        except Error as e:
+            if e.reason in ("session_ended", "rolled_back"):
+                for suspect in (session, *self._idle.copy()):
+                    suspect.renewed -= _RENEW_SECONDS
+            if e.reason == "session_ended":
+                era.check(self._incarnation_now(deadline), type(e))
+            raise
+        finally:
+            self._idle.append(session)
 
     def _incarnation_now(self, deadline: float) -> int:
         """Return 0 if the cluster does not say. The next write then finds it out."""
         try:
-            session = self._open(deadline)
+            session = self.open(deadline)[0]
         except Error:
             return 0
         self._idle.appendleft(session)
         return session.incarnation
 
-    def _borrow(self, era: Era, deadline: float) -> _Session:
+    def _borrow(self, era: Era, deadline: float) -> Session:
         with suppress(IndexError):
             while True:
                 session = self._idle.pop()
                 if session.incarnation >= max(era.floor, era.incarnation or 0) and (
-                        time.monotonic() - session.renewed < _RENEW_SECONDS
-                        or self._renew(session, deadline)):
+                        not session.due() or self.renew(session, deadline)):
                     return session
-        return self._open(deadline)
+        return self.open(deadline)[0]
 
-    def _open(self, deadline: float) -> _Session:
+    def open(self, deadline: float) -> tuple[Session, cluster_pb2.Topology]:
         # The lease outlasts a write that starts just before a renewal is due.
         request = cluster_pb2.OpenSessionRequest(
             lease_ms=int(1000 * (2 * _RENEW_SECONDS + self._connection.timeout)))
@@ -79,10 +80,10 @@ class Sessions:
         # If the incarnation has changed again since, the session has ended and applies nothing.
         since = cluster_pb2.GetTopologyRequest(min_revision=opened.revision)
         topology = self._connection.call("Cluster/GetTopology", since, cluster_pb2.Topology, deadline)
-        return _Session(opened.id, started, topology.incarnation)
+        return Session(opened.id, started, topology.incarnation), topology
 
-    def _renew(self, session: _Session, deadline: float) -> bool:
-        session.renewed = time.monotonic()
+    def renew(self, session: Session, deadline: float) -> bool:
+        started = time.monotonic()
         request = cluster_pb2.KeepAliveSessionRequest(id=session.id)
         try:
             self._connection.call("Cluster/KeepAliveSession", request, cluster_pb2.Session, deadline)
@@ -90,12 +91,14 @@ class Sessions:
             if e.reason != "session_ended":
                 raise
             return False
+        session.renewed = started
         return True
 
-    def close(self) -> None:
+    def close(self, others: list[Session]) -> None:
+        """Close the pool's sessions and some that were opened for other use."""
         deadline = min(self._connection.deadline(), time.monotonic() + _CLOSE_SECONDS)
         with suppress(Error, IndexError):  # sessions that stay open expire
             while True:
-                request = cluster_pb2.CloseSessionRequest(id=self._idle.pop().id)
+                request = cluster_pb2.CloseSessionRequest(id=(others or self._idle).pop().id)
                 self._connection.call(
                     "Cluster/CloseSession", request, cluster_pb2.CloseSessionResponse, deadline)

@@ -1,20 +1,28 @@
-"""Handles of keyed state. Methods named *_op and if_* build the parts of Client.commit."""
+"""The logic of keyed state. Methods named *_op and if_* build the parts of commits and batches."""
 
 import copy
-from collections.abc import Iterable, Iterator, Mapping
+import reprlib
+from collections.abc import AsyncGenerator, Callable, Iterable, Mapping, Sequence
+from contextlib import aclosing
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 from typing import Any, Generic, Self, TypeVar
 
+from ._api import Api
+from ._batch import commit_one_key
 from ._codecs import BYTES, STRING, Codec
 from ._errors import Error, PreconditionFailed, invalid
-from ._routed import Routed
+from ._keygroups import key_hashes
+from ._operations import Mutations, Query
+from ._scan import scan
+from ._wire import fields, messages
 from .v1 import state_pb2 as pb
 
 K = TypeVar("K")  # key
 U = TypeVar("U")  # user key of a map
 V = TypeVar("V")  # value or element
 R = TypeVar("R")  # result of a read
+T = TypeVar("T")
 
 _EPOCH = datetime.fromtimestamp(0, timezone.utc)
 _LARGEST_PAGE = {"limit": 10_000, "page_bytes": 4 << 20}
@@ -32,10 +40,22 @@ def _namespace(name: str | bytes | None) -> pb.Namespace | None:
     return pb.Namespace(value=STRING.encode(name) if isinstance(name, str) else BYTES.encode(name))
 
 
-def _several(items: Iterable[V]) -> Iterable[V]:
+def namespace_of(item: pb.ScanItem | pb.Mutation) -> bytes | None:
+    return item.namespace.value if item.HasField("namespace") else None
+
+
+def several(items: Iterable[V]) -> Iterable[V]:
     if isinstance(items, (str, bytes)):
         raise invalid("expected several items; put a single one in a list")
     return items
+
+
+def _columns(rows: Iterable[Any], *names: str) -> Sequence[Sequence[Any]]:
+    rows = list(rows.items() if isinstance(rows, Mapping) else several(rows))
+    kinds = set(map(type, rows))
+    if not all(issubclass(kind, (tuple, list)) for kind in kinds) or set(map(len, rows)) - {len(names)}:
+        raise invalid(f"expected tuples of ({', '.join(names)}), got {reprlib.repr(rows)}")
+    return list(zip(*rows)) or [()] * len(names)
 
 
 @dataclass(frozen=True)
@@ -46,8 +66,27 @@ class Item(Generic[R]):
     version: int
 
 
-class _State(Generic[K, V]):
-    def __init__(self, api: Routed, state: int, keys: Codec[K], values: Codec[V]) -> None:
+@dataclass(frozen=True)
+class KeyItem(Generic[K]):
+    """A key that has state in a namespace. None is the default namespace."""
+
+    key: K
+    namespace: bytes | None
+    key_group: int
+
+
+@dataclass(frozen=True)
+class ScanItem(KeyItem[K], Generic[K, R]):
+    """A value, a result, an element of a list, or the pair of user key and value of a map entry."""
+
+    value: R
+    version: int
+
+
+class StateCore(Generic[K, V, R]):
+    """R is the value of a ScanItem."""
+
+    def __init__(self, api: Api, state: int, keys: Codec[K], values: Codec[V]) -> None:
         self._api, self._id, self._keys, self._values = api, state, keys, values
         self._namespace: pb.Namespace | None = None
         self._event_time_ms: int | None = None
@@ -64,11 +103,11 @@ class _State(Generic[K, V]):
         handle._event_time_ms = event_time_ms(event_time)
         return handle
 
-    def clear(self, key: K) -> None:
-        self._api.write(self.clear_op(key))
-
     def clear_op(self, key: K) -> pb.Mutation:
         return self._mutation(pb.MUTATION_OP_CLEAR, key)
+
+    def clear_many_op(self, keys: Iterable[K]) -> Mutations:
+        return self._mutations(pb.MUTATION_OP_CLEAR, list(several(keys)))
 
     def if_absent(self, key: K) -> pb.Precondition:
         return self._condition(pb.PRECONDITION_KIND_ABSENT, key)
@@ -79,108 +118,158 @@ class _State(Generic[K, V]):
     def _cell(self, key: K) -> dict[str, Any]:
         return {"state": self._id, "key": self._keys.encode(key), "namespace": self._namespace}
 
-    def _mutation(self, op: pb.MutationOp, key: K, **fields: Any) -> pb.Mutation:
-        return pb.Mutation(op=op, event_time_ms=self._event_time_ms, **self._cell(key), **fields)
+    def _mutation(self, op: pb.MutationOp, key: K, **more: Any) -> pb.Mutation:
+        return pb.Mutation(op=op, event_time_ms=self._event_time_ms, **self._cell(key), **more)
 
-    def _condition(self, kind: pb.PreconditionKind, key: K, **fields: Any) -> pb.Precondition:
-        return pb.Precondition(kind=kind, **self._cell(key), **fields)
+    def _condition(self, kind: pb.PreconditionKind, key: K, **more: Any) -> pb.Precondition:
+        return pb.Precondition(kind=kind, **self._cell(key), **more)
 
-    def _query(self, kind: pb.QueryKind, key: K, **fields: Any) -> pb.Query:
-        return pb.Query(kind=kind, **self._cell(key), **fields)
+    def _query(self, kind: pb.QueryKind, key: K, **more: Any) -> pb.Query:
+        return pb.Query(kind=kind, **self._cell(key), **more)
 
-    def _ask(self, kind: pb.QueryKind, key: K, **fields: Any) -> pb.Answer:
-        return self._api.read_all([self._query(kind, key, **fields)])[0]
+    def _for_keys(self, template: pb.Mutation | pb.Query, keys: Sequence[K],
+                  *columns: list[bytes]) -> tuple[list[bytes], list[int]]:
+        """Return the template with each key and its fields in `columns`, and the hashes of the keys."""
+        encoded = self._keys._encode_all(keys)
+        return (messages(template.SerializeToString(), fields(template.KEY_FIELD_NUMBER, encoded), *columns),
+                list(map(key_hashes(self._keys.type_name).__getitem__, encoded)))
+
+    def _mutations(self, op: pb.MutationOp, keys: Sequence[K], *columns: list[bytes]) -> Mutations:
+        template = pb.Mutation(
+            op=op, state=self._id, namespace=self._namespace, event_time_ms=self._event_time_ms)
+        return Mutations(*self._for_keys(template, keys, *columns))
+
+    def _value_mutations(self, op: pb.MutationOp, field: int, pairs: Iterable[Any]) -> Mutations:
+        keys, values = _columns(pairs, "key", "value")
+        return self._mutations(op, keys, fields(field, self._values._encode_all(values)))
+
+    def _queries(self, kind: pb.QueryKind, keys: Sequence[K], decode: Callable[[list[pb.Answer]], T],
+                 **more: Any) -> Query[T]:
+        template = pb.Query(kind=kind, state=self._id, namespace=self._namespace, **more)
+        return Query(*self._for_keys(template, keys), decode)
+
+    def _is_empty_op(self, key: K) -> Query[bool]:
+        return self._queries(pb.QUERY_KIND_IS_EMPTY, [key], lambda answers: not answers[0].found)
+
+    async def _write(self, mutation: pb.Mutation, *conditions: pb.Precondition) -> None:
+        await commit_one_key(self._api, [mutation], conditions)
+
+    def _scanned(self, entry: pb.MapEntry) -> R:
+        raise NotImplementedError
+
+    def _key_item(self, item: pb.ScanItem) -> KeyItem[K]:
+        return KeyItem(self._keys.decode(item.key), namespace_of(item), item.group)
+
+    def _scan_item(self, item: pb.ScanItem) -> ScanItem[K, R]:
+        entry = item.entry
+        return ScanItem(self._keys.decode(item.key), namespace_of(item), item.group,
+                        self._scanned(entry), entry.version)
+
+    async def _scan(self, decode: Callable[[pb.ScanItem], T], key_groups: range | None, all_namespaces: bool,
+                    limit: int | None, keys_only: bool = False) -> AsyncGenerator[Iterable[T], None]:
+        count = await self._api.key_groups()
+        groups = range(count) if key_groups is None else key_groups
+        if not isinstance(groups, range) or groups.step != 1 or not 0 <= groups.start <= groups.stop <= count:
+            raise invalid(f"use a range(lo, hi) within range({count}), not {groups!r}", "key_groups")
+        if limit is not None and (type(limit) is not int or not 0 <= limit < 1 << 63):
+            raise invalid(f"use a number of items from 0, or None for all, not {limit!r}", "limit")
+        if limit == 0:
+            return
+        request = pb.ScanRequest(
+            state=self._id, keys_only=keys_only, limit=limit, filter_namespace=not all_namespaces,
+            namespace=None if all_namespaces else self._namespace)
+        pages = self._api.waiter.iterate(scan(self._api.router, request, groups.start, groups.stop))
+        async with aclosing(pages):
+            async for page in pages:
+                yield map(decode, page)
 
 
-class _Single(_State[K, V], Generic[K, V, R]):
+class SingleCore(StateCore[K, V, R]):
     """A state that reads as one result."""
 
-    def __init__(self, api: Routed, state: int, keys: Codec[K], values: Codec[V], results: Codec[R]) -> None:
+    def __init__(self, api: Api, state: int, keys: Codec[K], values: Codec[V], results: Codec[R]) -> None:
         super().__init__(api, state, keys, values)
         self._results = results
 
-    def get(self, key: K) -> R | None:
-        """Return the value, or None if there is none."""
-        return self.get_many([key])[0]
+    def get_op(self, key: K) -> Query[R | None]:
+        return self._queries(pb.QUERY_KIND_GET, [key], lambda answers: self._found(answers)[0])
 
-    def get_many(self, keys: Iterable[K]) -> list[R | None]:
-        """Read many keys. Each shard is read at its own instant, and large answers in parts."""
-        answers = self._api.read_all([self._query(pb.QUERY_KIND_GET, key) for key in _several(keys)])
-        return [self._results.decode(a.value) if a.found else None for a in answers]
+    def get_many_op(self, keys: Iterable[K]) -> Query[list[R | None]]:
+        return self._queries(pb.QUERY_KIND_GET, list(several(keys)), self._found)
 
-    def load(self, key: K) -> Item[R] | None:
-        """Return the value with its version, for if_version."""
-        answer = self._ask(pb.QUERY_KIND_GET, key)
-        return Item(self._results.decode(answer.value), answer.version) if answer.found else None
+    def load_op(self, key: K) -> Query[Item[R] | None]:
+        def decode(answers: list[pb.Answer]) -> Item[R] | None:
+            (answer,) = answers
+            return Item(self._results.decode(answer.value), answer.version) if answer.found else None
+
+        return self._queries(pb.QUERY_KIND_GET, [key], decode)
 
     def if_version(self, key: K, version: int) -> pb.Precondition:
         return self._condition(pb.PRECONDITION_KIND_VERSION, key, version=version)
 
+    def _found(self, answers: list[pb.Answer]) -> list[R | None]:
+        decode = self._results.decode
+        return [decode(answer.value) if answer.found else None for answer in answers]
 
-class _Appending(_State[K, V]):
+    def _scanned(self, entry: pb.MapEntry) -> R:
+        return self._results.decode(entry.value)
+
+
+class AppendingCore(StateCore[K, V, R]):
     """A state that takes elements."""
 
     _ADD = pb.MUTATION_OP_ADD
 
-    def add(self, key: K, *elements: V) -> None:
-        self._api.write(self.add_op(key, *elements))
-
     def add_op(self, key: K, *elements: V) -> pb.Mutation:
         return self._mutation(self._ADD, key, elements=[self._values.encode(e) for e in elements])
 
-    def merge_namespaces(self, key: K, *sources: str | bytes | None) -> None:
-        """Move the content of the sources into this handle's namespace, atomically."""
+    def add_many_op(self, pairs: Mapping[K, V] | Iterable[tuple[K, V]]) -> Mutations:
+        """Add one element for each pair of key and element. Keys may repeat."""
+        return self._value_mutations(self._ADD, pb.Mutation.ELEMENTS_FIELD_NUMBER, pairs)
+
+    def merge_namespaces_op(self, key: K, *sources: str | bytes | None) -> pb.Mutation:
         refs = [pb.NamespaceRef(namespace=_namespace(source)) for source in sources]
-        self._api.write(self._mutation(pb.MUTATION_OP_MERGE_NAMESPACES, key, sources=refs))
+        return self._mutation(pb.MUTATION_OP_MERGE_NAMESPACES, key, sources=refs)
 
 
-class Value(_Single[K, V, V]):
-    """One value per key."""
-
-    def set(self, key: K, value: V) -> None:
-        self._api.write(self.set_op(key, value))
-
+class ValueCore(SingleCore[K, V, V]):
     def set_op(self, key: K, value: V) -> pb.Mutation:
         return self._mutation(pb.MUTATION_OP_VALUE_PUT, key, value=self._values.encode(value))
+
+    def set_many_op(self, pairs: Mapping[K, V] | Iterable[tuple[K, V]]) -> Mutations:
+        """Set a value for each pair of key and value."""
+        return self._value_mutations(pb.MUTATION_OP_VALUE_PUT, pb.Mutation.VALUE_FIELD_NUMBER, pairs)
 
     def if_equal(self, key: K, value: V) -> pb.Precondition:
         return self._condition(pb.PRECONDITION_KIND_EQUAL, key, value=self._values.encode(value))
 
-    def compare_and_set(self, key: K, expected: V | None, value: V) -> bool:
-        """Set the value if it is `expected` (None: absent), and say whether it was."""
+    async def _compare_and_set(self, key: K, expected: V | None, value: V) -> bool:
         condition = self.if_absent(key) if expected is None else self.if_equal(key, expected)
         try:
-            self._api.write(self.set_op(key, value), conditions=[condition])
+            await self._write(self.set_op(key, value), condition)
         except PreconditionFailed:
             return False
         return True
 
 
-class Fold(_Single[K, V, R], _Appending[K, V]):
-    """Reducing or Aggregating state: add elements, and get the function's result."""
-
-
-class List(_Appending[K, V]):
-    """A list per key."""
-
+class ListCore(AppendingCore[K, V, V]):
     _ADD = pb.MUTATION_OP_LIST_ADD
 
-    def get(self, key: K) -> list[V]:
-        """Return the whole list. An absent list is empty.
+    def update_op(self, key: K, elements: Iterable[V]) -> pb.Mutation:
+        encoded = [self._values.encode(e) for e in several(elements)]
+        return self._mutation(pb.MUTATION_OP_LIST_UPDATE, key, elements=encoded)
 
-        A long list is read in pages, and may include elements that expire during the call.
-        """
+    async def _get(self, key: K) -> list[V]:
         deadline = self._api.connection.deadline()
         query = self._query(pb.QUERY_KIND_PAGE, key, **_LARGEST_PAGE)
         first = self._query(pb.QUERY_KIND_PAGE, key, limit=1)
         elements: list[V] = []
-        incarnation = 0
+        began = 0
         while True:
-            result = self._api.read(query, first, deadline=deadline)
-            page, head = result.answers
+            (page, head), incarnation = await self._api.ask_together(query, first, deadline=deadline)
             if not head.next:  # at most one element is left
                 return list(map(self._values.decode, head.elements))
-            if query.cursor and result.token.incarnation != incarnation:
+            if query.cursor and incarnation != began:
                 elements, query.cursor = [], b""
                 continue
             # Cursors grow along a list and with each write. If the list now starts behind all that
@@ -190,70 +279,45 @@ class List(_Appending[K, V]):
             elements.extend(map(self._values.decode, page.elements))
             if not page.next:
                 return elements
-            query.cursor, incarnation = page.next, result.token.incarnation
+            query.cursor, began = page.next, incarnation
 
-    def update(self, key: K, elements: Iterable[V]) -> None:
-        """Replace the list."""
-        self._api.write(self.update_op(key, elements))
-
-    def update_op(self, key: K, elements: Iterable[V]) -> pb.Mutation:
-        encoded = [self._values.encode(e) for e in _several(elements)]
-        return self._mutation(pb.MUTATION_OP_LIST_UPDATE, key, elements=encoded)
-
-    def is_empty(self, key: K) -> bool:
-        return not self._ask(pb.QUERY_KIND_IS_EMPTY, key).found
+    def _scanned(self, entry: pb.MapEntry) -> V:
+        return self._values.decode(entry.value)
 
 
-class Map(_State[K, V], Generic[K, U, V]):
-    """A map per key. The value None is an entry that is present and null."""
-
-    def __init__(self, api: Routed, state: int, keys: Codec[K], user_keys: Codec[U],
-                 values: Codec[V]) -> None:
+class MapCore(StateCore[K, V, tuple[U, V | None]], Generic[K, U, V]):
+    def __init__(self, api: Api, state: int, keys: Codec[K], user_keys: Codec[U], values: Codec[V]) -> None:
         super().__init__(api, state, keys, values)
         self._user_keys = user_keys
 
-    def get(self, key: K, user_key: U) -> V | None:
-        item = self.load(key, user_key)
-        return item.value if item else None
+    def get_op(self, key: K, user_key: U) -> Query[V | None]:
+        return self._entry_query(
+            pb.QUERY_KIND_GET, key, user_key, lambda a: self._decode(a) if a.found else None)
 
-    def load(self, key: K, user_key: U) -> Item[V | None] | None:
-        """Return the entry with its version, for if_entry_version."""
-        answer = self._ask(pb.QUERY_KIND_GET, key, user_key=self._user_keys.encode(user_key))
-        return Item(self._decode(answer), answer.version) if answer.found else None
+    def load_op(self, key: K, user_key: U) -> Query[Item[V | None] | None]:
+        return self._entry_query(
+            pb.QUERY_KIND_GET, key, user_key, lambda a: Item(self._decode(a), a.version) if a.found else None)
 
-    def contains(self, key: K, user_key: U) -> bool:
-        return self._ask(pb.QUERY_KIND_CONTAINS, key, user_key=self._user_keys.encode(user_key)).found
+    def contains_op(self, key: K, user_key: U) -> Query[bool]:
+        return self._entry_query(pb.QUERY_KIND_CONTAINS, key, user_key, lambda a: a.found)
 
-    def is_empty(self, key: K) -> bool:
-        return not self._ask(pb.QUERY_KIND_IS_EMPTY, key).found
-
-    def items(self, key: K) -> Iterator[tuple[U, V | None]]:
-        """Yield the entries in order. Each page of 10,000 entries or 4 MiB is from one instant."""
-        cursor, began = b"", None
-        while True:
-            result = self._api.read(self._query(pb.QUERY_KIND_PAGE, key, cursor=cursor, **_LARGEST_PAGE))
-            if began not in (None, result.token.incarnation):
-                raise Error("rolled_back", "the cluster was rolled back between two pages; iterate again")
-            page, began = result.answers[0], result.token.incarnation
-            for entry in page.entries:
-                yield self._user_keys.decode(entry.user_key), self._decode(entry)
-            if not (cursor := page.next):
-                return
-
-    def put(self, key: K, user_key: U, value: V | None) -> None:
-        self.put_all(key, {user_key: value})
-
-    def put_all(self, key: K, entries: Mapping[U, V | None]) -> None:
-        self._api.write(self.put_all_op(key, entries))
+    def put_op(self, key: K, user_key: U, value: V | None) -> pb.Mutation:
+        return self._put_op(key, [(user_key, value)])
 
     def put_all_op(self, key: K, entries: Mapping[U, V | None]) -> pb.Mutation:
-        return self._mutation(pb.MUTATION_OP_MAP_PUT, key, entries=[
-            pb.MapEntry(user_key=self._user_keys.encode(user_key), null=value is None,
-                        value=None if value is None else self._values.encode(value))
-            for user_key, value in entries.items()])
+        return self._put_op(key, entries.items())
 
-    def remove(self, key: K, *user_keys: U) -> None:
-        self._api.write(self.remove_op(key, *user_keys))
+    def put_many_op(self, triples: Iterable[tuple[K, U, V | None]]) -> Mutations:
+        """Put one entry for each triple of key, user key and value."""
+        keys, user_keys, values = _columns(triples, "key", "user key", "value")
+        present = iter(fields(
+            pb.MapEntry.VALUE_FIELD_NUMBER, self._values._encode_all([v for v in values if v is not None])))
+        null = pb.MapEntry(null=True).SerializeToString()
+        entries = messages(
+            b"", fields(pb.MapEntry.USER_KEY_FIELD_NUMBER, self._user_keys._encode_all(user_keys)),
+            [null if value is None else next(present) for value in values])
+        column = fields(pb.Mutation.ENTRIES_FIELD_NUMBER, entries)
+        return self._mutations(pb.MUTATION_OP_MAP_PUT, keys, column)
 
     def remove_op(self, key: K, *user_keys: U) -> pb.Mutation:
         entries = [pb.MapEntry(user_key=self._user_keys.encode(user_key)) for user_key in user_keys]
@@ -267,5 +331,32 @@ class Map(_State[K, V], Generic[K, U, V]):
         return self._condition(pb.PRECONDITION_KIND_VERSION, key, version=version,
                                has_user_key=True, user_key=self._user_keys.encode(user_key))
 
+    def _put_op(self, key: K, entries: Iterable[tuple[U, V | None]]) -> pb.Mutation:
+        return self._mutation(pb.MUTATION_OP_MAP_PUT, key, entries=[
+            pb.MapEntry(user_key=self._user_keys.encode(user_key), null=value is None,
+                        value=None if value is None else self._values.encode(value))
+            for user_key, value in entries])
+
+    def _entry_query(self, kind: pb.QueryKind, key: K, user_key: U,
+                     decode: Callable[[pb.Answer], T]) -> Query[T]:
+        return self._queries(
+            kind, [key], lambda answers: decode(answers[0]), user_key=self._user_keys.encode(user_key))
+
+    async def _items(self, key: K) -> AsyncGenerator[Iterable[tuple[U, V | None]], None]:
+        cursor, began = b"", None
+        while True:
+            query = self._query(pb.QUERY_KIND_PAGE, key, cursor=cursor, **_LARGEST_PAGE)
+            deadline = self._api.connection.deadline()
+            (page,), incarnation = await self._api.ask_together(query, deadline=deadline)
+            if began not in (None, incarnation):
+                raise Error("rolled_back", "the cluster was rolled back between two pages; iterate again")
+            began = incarnation
+            yield map(self._scanned, page.entries)
+            if not (cursor := page.next):
+                return
+
     def _decode(self, entry: pb.Answer | pb.MapEntry) -> V | None:
         return None if entry.null else self._values.decode(entry.value)
+
+    def _scanned(self, entry: pb.MapEntry) -> tuple[U, V | None]:
+        return self._user_keys.decode(entry.user_key), self._decode(entry)

@@ -1,0 +1,208 @@
+"""Batches of writes, and what becomes of them."""
+
+import reprlib
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from typing import Self
+
+from ._api import Api
+from ._era import Era
+from ._errors import Error, OutcomeUnknown, PartlyApplied, from_detail, invalid
+from ._lane import Write
+from ._operations import Mutations
+from ._parts import Content
+from ._writer import Flight
+from .v1 import state_pb2 as pb
+
+
+@dataclass(frozen=True)
+class PartResult:
+    """What became of a batch at one shard. The part was applied as a whole if `error` is None."""
+
+    shard: int
+    ordinals: list[int]  # the positions in the batch of the part's mutations
+    error: Error | None
+    replayed: bool  # an earlier attempt had decided it
+    incarnation: int  # in which it was applied
+
+
+@dataclass(frozen=True)
+class Result:
+    """One part for each shard. A shard that was merged during the call may have several."""
+
+    parts: list[PartResult]
+
+
+class BatchCore:
+    """Mutations of any states and keys. What belongs to one shard is applied as a whole.
+
+    Parts for different shards succeed or fail separately. A batch is sent once.
+    """
+
+    def __init__(self, api: Api) -> None:
+        self._api = api
+        self._mutations: list[bytes] = []
+        self._hashes: list[int] = []
+        self._unhashed: dict[int, tuple[int, bytes]] = {}  # state and key, by ordinal
+        self._common = pb.WriteRequest()  # what every part has
+        self._sent = False
+
+    def __len__(self) -> int:
+        return len(self._mutations)
+
+    def add(self, *mutations: pb.Mutation | Mutations) -> Self:
+        """Append the results of *_op methods. The mutations of a key are applied in this order."""
+        self._check_unsent()
+        for mutation in mutations:
+            if not isinstance(mutation, (pb.Mutation, Mutations)):
+                raise invalid(f"use the result of a method such as set_op, not {reprlib.repr(mutation)}",
+                              "mutations")
+            if isinstance(mutation, pb.Mutation) and mutation.op == pb.MUTATION_OP_WATERMARK:
+                raise invalid("a watermark has no key; use Keyspace.advance_watermark", "mutations")
+        for mutation in mutations:
+            if isinstance(mutation, Mutations):
+                self._mutations += mutation._encoded
+                self._hashes += mutation._hashes
+                continue
+            if not mutation.HasField("key_group"):
+                self._unhashed[len(self._mutations)] = mutation.state, mutation.key
+            self._mutations.append(mutation.SerializeToString())
+            self._hashes.append(mutation.key_group)
+        return self
+
+    def require(self, *conditions: pb.Precondition) -> Self:
+        """Append the results of if_* methods. They must hold before the batch, which becomes atomic."""
+        self._check_unsent()
+        for condition in conditions:
+            if not isinstance(condition, pb.Precondition):
+                raise invalid(f"use the result of a method such as if_equal, not {reprlib.repr(condition)}",
+                              "conditions")
+        self._common.preconditions.extend(conditions)
+        return self
+
+    def atomic(self) -> Self:
+        """Apply all or nothing. The keys must share a shard, as those of one key group always do."""
+        self._check_unsent()
+        self._common.atomic = True
+        return self
+
+    def _check_unsent(self) -> None:
+        if self._sent:
+            raise invalid("it has been sent, and would be applied twice; make a new one", "batch")
+
+    async def _content(self, deadline: float) -> Content:
+        api, conditions = self._api, self._common.preconditions
+        if conditions and not self._mutations:
+            raise invalid("it has conditions but no mutation; add one", "batch")
+        layout = (await api.router.ready(api.waiter, deadline)).layout
+        if self._unhashed:
+            for ordinal, found in zip(self._unhashed, await api.hashes(list(self._unhashed.values()))):
+                self._hashes[ordinal] = found
+        guarded = await api.hashes([(c.state, c.key) for c in conditions]) if conditions else []
+        return Content(self._mutations, layout.groups(self._hashes), self._common.SerializeToString(),
+                       self._common.atomic or bool(conditions), layout.groups(guarded))
+
+    async def _send(self, era: Era, deadline: float) -> Flight:
+        with self._api.connection.eras.writing(era):
+            return await self._api.writer.start(await self._content(deadline), era, deadline)
+
+    async def _start(self, deadline: float | None = None) -> Flight:
+        self._check_unsent()
+        deadline = deadline or self._api.connection.deadline()
+        self._sent = True
+        try:
+            return await self._send(self._api.connection.eras.current, deadline)
+        except Error:
+            self._sent = False
+            raise
+
+    async def _commit(self) -> Result:
+        deadline = self._api.connection.deadline()
+        flight = await self._start(deadline)
+        try:
+            return await self._finish(flight, deadline)
+        except Error as e:
+            if e.reason != "session_ended" or isinstance(e, OutcomeUnknown):
+                raise
+        # The session had ended and nothing was applied, so the next one may have the batch.
+        return await self._finish(await self._send(flight.era, deadline), deadline)
+
+    async def _finish(self, flight: Flight, deadline: float) -> Result:
+        try:
+            return await wait(self._api, flight, deadline)
+        finally:
+            if not flight.done.is_set:  # the caller may have been cancelled
+                self._api.writer.withdraw(flight)
+
+
+class PendingCore:
+    """A batch that is on its way."""
+
+    def __init__(self, api: Api, flight: Flight) -> None:
+        self._api, self._flight = api, flight
+
+    def done(self) -> bool:
+        """Say whether every part is resolved. Call wait for the result."""
+        return self._flight.done.is_set
+
+    async def _wait(self, timeout: float | None) -> Result:
+        return await wait(self._api, self._flight, self._api.deadline(timeout))
+
+
+async def wait(api: Api, flight: Flight, deadline: float) -> Result:
+    if not await api.waiter.wait(flight.done, deadline):
+        api.writer.withdraw(flight)
+    with api.router.lock:
+        result = Result([_part_result(write) for write in flight.writes])
+    errors = [part.error for part in result.parts if part.error]
+    if not errors:
+        return result
+    ended = [error for error in errors if error.reason == "session_ended"]
+    if ended:
+        try:
+            flight.era.check(await api.writer.incarnation(flight.era, deadline))
+        except Error as cause:
+            for error in ended:
+                error.reason, error.message, _ = error.args = cause.args
+    with api.connection.eras.writing(flight.era):
+        raise _summary(result, errors)
+
+
+def _part_result(write: Write) -> PartResult:
+    error = None
+    if write.lane is not None:
+        error = from_detail(write.lane.pace.expired(), unknown=True)
+    elif write.failure is not None:
+        error = from_detail(write.failure, write.unknown)
+    return PartResult(write.part.span.shard, write.part.ordinals, error, write.replayed,
+                      write.token.incarnation if write.token else 0)
+
+
+def _summary(result: Result, errors: list[Error]) -> Error:
+    """Only an OutcomeUnknown may have had an effect, so that is what a batch raises if any part has."""
+    first = min(errors, key=lambda e: (e.reason != "rolled_back", not isinstance(e, OutcomeUnknown)))
+    kind, message = type(first), first.message
+    if applied := len(result.parts) - len(errors):
+        kind = PartlyApplied
+        message += f"; {applied} of {len(result.parts)} parts were applied, see result"
+    if any(isinstance(error, OutcomeUnknown) for error in errors):
+        kind = OutcomeUnknown
+    summary = kind(first.reason, message, first.field)
+    summary.result, summary.ordinal = result, first.ordinal
+    return summary
+
+
+async def commit_one_key(api: Api, mutations: Sequence[pb.Mutation],
+                         conditions: Iterable[pb.Precondition] = ()) -> None:
+    conditions = list(conditions)
+    if not all(isinstance(mutation, pb.Mutation) for mutation in mutations):
+        raise invalid("use results of methods such as set_op for one key; many keys need Client.batch",
+                      "mutations")
+    if not api.direct and not api.writer.busy:  # a routed write could overtake open batches
+        await api.write_routed(mutations, conditions)
+        return
+    batch = BatchCore(api).add(*mutations).require(*conditions).atomic()
+    if len({m.key for m in mutations} | {c.key for c in conditions}) != 1:
+        raise invalid("a commit has one key, in any states and namespaces; use Client.batch for more",
+                      "mutations")
+    await batch._commit()

@@ -1,0 +1,369 @@
+"""The blocking client. Each method runs the logic that keelstate.aio awaits."""
+
+import os
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
+from datetime import datetime
+from typing import Self
+
+from ._batch import BatchCore, PendingCore, Result, commit_one_key
+from ._broadcast import BroadcastCore, Update
+from ._client import connect
+from ._codecs import Codec
+from ._errors import Error
+from ._join import JoinCore, JoinerCore, JoinRow, L
+from ._joinsend import JoinRecord
+from ._keyspace import TTL, KeyspaceCore
+from ._mirror import MirrorCore
+from ._operatorlist import OperatorListCore, open_operator_list
+from ._readbatch import ReadBatchCore
+from ._states import (
+    AppendingCore, Item, K, KeyItem, ListCore, MapCore, R, ScanItem, SingleCore, StateCore, U, V, ValueCore)
+from ._waiting import Waiter, each, run
+from .v1 import nonkeyed_pb2, state_pb2
+
+
+class _State(StateCore[K, V, R]):
+    def clear(self, key: K) -> None:
+        run(self._write(self.clear_op(key)))
+
+    def scan(self, *, key_groups: range | None = None, all_namespaces: bool = False,
+             limit: int | None = None) -> Generator[ScanItem[K, R], None, None]:
+        """Yield all that the state holds in this handle's namespace, in the order of key groups.
+
+        Each shard is seen at one instant. After a failover, split or merge the scan resumes at a later
+        one, and repeats nothing. A rollback ends it.
+        """
+        return each(self._scan(self._scan_item, key_groups, all_namespaces, limit))
+
+    def scan_keys(self, *, key_groups: range | None = None, all_namespaces: bool = False,
+                  limit: int | None = None) -> Generator[KeyItem[K], None, None]:
+        """Yield each key and namespace once, as scan does."""
+        return each(self._scan(self._key_item, key_groups, all_namespaces, limit, keys_only=True))
+
+
+class _Single(SingleCore[K, V, R], _State[K, V, R]):
+    def get(self, key: K) -> R | None:
+        """Return the value, or None if there is none."""
+        return run(self._api.ask(self.get_op(key)))
+
+    def get_many(self, keys: Iterable[K]) -> list[R | None]:
+        """Read many keys. Each shard is read at its own instant, and large answers in parts."""
+        return run(self._api.ask(self.get_many_op(keys)))
+
+    def load(self, key: K) -> Item[R] | None:
+        """Return the value with its version, for if_version."""
+        return run(self._api.ask(self.load_op(key)))
+
+
+class _Appending(AppendingCore[K, V, R], _State[K, V, R]):
+    def add(self, key: K, *elements: V) -> None:
+        run(self._write(self.add_op(key, *elements)))
+
+    def merge_namespaces(self, key: K, *sources: str | bytes | None) -> None:
+        """Move the content of the sources into this handle's namespace, atomically."""
+        run(self._write(self.merge_namespaces_op(key, *sources)))
+
+
+class Value(ValueCore[K, V], _Single[K, V, V]):
+    """One value per key."""
+
+    def set(self, key: K, value: V) -> None:
+        run(self._write(self.set_op(key, value)))
+
+    def compare_and_set(self, key: K, expected: V | None, value: V) -> bool:
+        """Set the value if it is `expected` (None: absent), and say whether it was."""
+        return run(self._compare_and_set(key, expected, value))
+
+
+class Fold(_Single[K, V, R], _Appending[K, V, R]):
+    """Reducing or Aggregating state: add elements, and get the function's result."""
+
+
+class List(ListCore[K, V], _Appending[K, V, V]):
+    """A list per key."""
+
+    def get(self, key: K) -> list[V]:
+        """Return the whole list. An absent list is empty.
+
+        A long list is read in pages, and may include elements that expire during the call.
+        """
+        return run(self._get(key))
+
+    def update(self, key: K, elements: Iterable[V]) -> None:
+        """Replace the list."""
+        run(self._write(self.update_op(key, elements)))
+
+    def is_empty(self, key: K) -> bool:
+        return run(self._api.ask(self._is_empty_op(key)))
+
+
+class Map(MapCore[K, U, V], _State[K, V, tuple[U, V | None]]):
+    """A map per key. The value None is an entry that is present and null."""
+
+    def get(self, key: K, user_key: U) -> V | None:
+        return run(self._api.ask(self.get_op(key, user_key)))
+
+    def load(self, key: K, user_key: U) -> Item[V | None] | None:
+        """Return the entry with its version, for if_entry_version."""
+        return run(self._api.ask(self.load_op(key, user_key)))
+
+    def contains(self, key: K, user_key: U) -> bool:
+        return run(self._api.ask(self.contains_op(key, user_key)))
+
+    def is_empty(self, key: K) -> bool:
+        return run(self._api.ask(self._is_empty_op(key)))
+
+    def items(self, key: K) -> Iterator[tuple[U, V | None]]:
+        """Yield the entries in order. Each page of 10,000 entries or 4 MiB is from one instant."""
+        return each(self._items(key))
+
+    def put(self, key: K, user_key: U, value: V | None) -> None:
+        run(self._write(self.put_op(key, user_key, value)))
+
+    def put_all(self, key: K, entries: Mapping[U, V | None]) -> None:
+        run(self._write(self.put_all_op(key, entries)))
+
+    def remove(self, key: K, *user_keys: U) -> None:
+        run(self._write(self.remove_op(key, *user_keys)))
+
+
+class Joiner(JoinerCore[K, L, R]):
+    def add(self, record: JoinRecord) -> None:
+        """Take a record, after a flush if the batch is full or due. After an error it was not taken."""
+        run(self._add(record))
+
+    def flush(self) -> None:
+        """Join the waiting records and deliver their rows. Call it at the end of the input."""
+        run(self._flush())
+
+
+class Join(JoinCore[K, L, R]):
+    """Joins two streams of records by key, on the shards."""
+
+    def joiner(self, emit: Callable[[JoinRow[K, L, R]], object], *, max_records: int = 1000,
+               max_bytes: int = 1 << 20, max_delay: float = 0.01) -> Joiner[K, L, R]:
+        """Return a Joiner that calls `emit` from add and flush. The limits do not change the rows."""
+        return Joiner(self, emit, max_records, max_bytes, max_delay)
+
+    def clear(self, key: K) -> None:
+        """Remove the records and undelivered rows of a key. It retracts nothing. Flush first."""
+        run(self._state._write(self._state.clear_op(key)))
+
+    def recover(self, emit: Callable[[JoinRow[K, L, R]], object]) -> None:
+        """Deliver and remove the rows that crashed Joiners have left. No Joiner may run meanwhile."""
+        run(self._recover(emit))
+
+
+class Keyspace(KeyspaceCore[K]):
+    """States with one key type. Each method opens a state, and declares it if it is new.
+
+    A `ttl` replaces that of an existing state; without one the state keeps its own.
+    """
+
+    def value(self, name: str, values: Codec[V], *, ttl: TTL | None = None) -> Value[K, V]:
+        return Value(*run(self._value(name, values, ttl)), values, values)
+
+    def list(self, name: str, elements: Codec[V], *, ttl: TTL | None = None) -> List[K, V]:
+        return List(*run(self._list(name, elements, ttl)), elements)
+
+    def map(self, name: str, user_keys: Codec[U], values: Codec[V], *,
+            ttl: TTL | None = None) -> Map[K, U, V]:
+        return Map(*run(self._map(name, user_keys, values, ttl)), user_keys, values)
+
+    def reducing(self, name: str, function: str, elements: Codec[V], *,
+                 ttl: TTL | None = None) -> Fold[K, V, V]:
+        """The functions are sum, min, max, first, last, concat, bit-and and bit-or."""
+        return Fold(*run(self._reducing(name, function, elements, ttl)), elements, elements)
+
+    def aggregating(self, name: str, function: str, elements: Codec[V], result: Codec[R], *,
+                    ttl: TTL | None = None) -> Fold[K, V, R]:
+        """The functions are count, sum, min, max, mean, variance, distinct, quantiles(q,...) and topk(k)."""
+        return Fold(*run(self._aggregating(name, function, elements, result, ttl)), elements, result)
+
+    def join(self, name: str, kind: str, left: Codec[L], right: Codec[R], *,
+             ttl: TTL | None = None) -> Join[K, L, R]:
+        """The kinds are inner, left, right and full. Give all clients the same kind and codecs."""
+        return Join(run(self._join(name, kind, left, right, ttl)), self._name, kind, left, right)
+
+    def key_group(self, key: K) -> int:
+        return run(self._key_group(key))
+
+    def advance_watermark(self, event_time: datetime) -> None:
+        """Tell every shard that event time has reached this point. It is safe to repeat.
+
+        It follows the batches that were started before, and the records that this client's Joiners hold.
+        """
+        run(self._advance_watermark(event_time))
+
+
+class Mirror(MirrorCore[K, V]):
+    def wait_for_revision(self, revision: int, timeout: float | None = None) -> None:
+        """Return once the mirror shows a revision, such as that of a write."""
+        run(self._wait_for_revision(revision, timeout))
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()
+
+
+class Broadcast(BroadcastCore[K, V]):
+    """Writes return their revision. The value None is an entry that is present and null.
+
+    Reads come from one node's memory and are never older than what this client has seen.
+    With `linearizable` they also show every acknowledged write of other clients.
+    """
+
+    def put(self, key: K, value: V | None) -> int:
+        return self.put_all({key: value})
+
+    def put_all(self, entries: Mapping[K, V | None], *, replace: bool = False) -> int:
+        """Write the entries atomically. With `replace`, remove all others."""
+        return run(self._put_all(entries, replace))
+
+    def remove(self, *keys: K) -> int:
+        return run(self._remove(keys))
+
+    def clear(self) -> int:
+        return self.put_all({}, replace=True)
+
+    def get(self, key: K, *, linearizable: bool = False) -> V | None:
+        return run(self._get(key, linearizable))
+
+    def contains(self, key: K, *, linearizable: bool = False) -> bool:
+        return run(self._entry(key, linearizable)) is not None
+
+    def entries(self, *, linearizable: bool = False) -> dict[K, V | None]:
+        """Return the whole map at one revision."""
+        return run(self._entries(linearizable))
+
+    def watch(self, *,
+              on_error: Callable[[Error], object] | None = None) -> Generator[Update[K, V], None, None]:
+        """Yield a full copy and then every write in order, across node failures.
+
+        Another full copy follows a rollback, or comes if the reader falls too far behind.
+
+        An error ends the watch, unless you give `on_error`. That is called instead, and the watch
+        continues once the cause is gone. An entry that cannot be decoded then counts as removed.
+        """
+        return each(self._watch(on_error))
+
+    def mirror(self) -> Mirror[K, V]:
+        """Copy the map, and follow it in a thread until the mirror or the client is closed."""
+        mirror = Mirror(self)
+        run(mirror._open())
+        return mirror
+
+
+class OperatorList(OperatorListCore[V]):
+    """A list for each subtask. Writes return their revision, and reads are linearizable."""
+
+    def get(self, subtask: int) -> list[V]:
+        return run(self._read(**self._address(subtask)))
+
+    def all(self) -> list[V]:
+        """Return the elements that a redistribution would share out now."""
+        return run(self._read(all=True))
+
+    def add(self, subtask: int, *elements: V) -> int:
+        return run(self._write(nonkeyed_pb2.NON_KEYED_OP_ADD, subtask, elements))
+
+    def update(self, subtask: int, elements: Iterable[V]) -> int:
+        """Replace the list of a subtask."""
+        return run(self._write(nonkeyed_pb2.NON_KEYED_OP_REPLACE, subtask, elements))
+
+    def clear(self, subtask: int) -> int:
+        return self.update(subtask, ())
+
+    def drop(self) -> int:
+        """Remove the lists of all subtasks, and the declaration."""
+        return run(self._write(nonkeyed_pb2.NON_KEYED_OP_DROP, 0))
+
+
+class Pending(PendingCore):
+    def wait(self, timeout: float | None = None) -> Result:
+        """Return the result if every part was applied. Otherwise raise an Error that has the result.
+
+        At the timeout, which is the client's by default, parts that cannot have been applied are taken
+        back. The others give OutcomeUnknown and stay open: call wait again for their result.
+        """
+        return run(self._wait(timeout))
+
+
+class Batch(BatchCore):
+    def start(self) -> Pending:
+        """Send the batch without waiting for its result. If this raises, nothing was sent.
+
+        Batches that are started one after the other take effect in that order at each shard.
+        """
+        return Pending(self._api, run(self._start()))
+
+    def commit(self) -> Result:
+        """Start the batch and wait for it."""
+        return run(self._commit())
+
+
+class ReadBatch(ReadBatchCore):
+    def run(self) -> None:
+        """Read. If queries fail this raises the first error, and the others have their answers."""
+        run(self._run())
+
+
+class Client:
+    """A client of one cluster. Threads may share it. It connects at the first call.
+
+    `endpoints` are gRPC addresses, as a list or separated by commas; one is enough.
+    `certs_dir` turns on TLS; it is a directory from `keelctl certs client`.
+    `timeout` bounds each call with its retries, in seconds.
+    `direct` sends all keyed calls to the leaders of their shards, as batches and scans always are.
+    """
+
+    def __init__(self, endpoints: str | Iterable[str], *, certs_dir: str | os.PathLike[str] | None = None,
+                 timeout: float = 30.0, direct: bool = False) -> None:
+        self._api = connect(endpoints, certs_dir, timeout, Waiter(), direct)
+
+    def keyspace(self, name: str, keys: Codec[K]) -> Keyspace[K]:
+        return Keyspace(self._api, name, keys)
+
+    def broadcast(self, name: str, keys: Codec[K], values: Codec[V]) -> Broadcast[K, V]:
+        """Return a broadcast map. Its first write declares it."""
+        return Broadcast(self._api, name, keys, values)
+
+    def operator_list(self, name: str, elements: Codec[V], *, parallelism: int | None = None,
+                      distribution: str = "split") -> OperatorList[V]:
+        """Open an operator list. With a parallelism, declare it as split or union if it is new.
+
+        Another parallelism than the list's redistributes it atomically, and earlier handles are refused.
+        """
+        info = run(open_operator_list(self._api, name, elements, parallelism, distribution))
+        return OperatorList(self._api, info, elements)
+
+    def commit(self, *mutations: state_pb2.Mutation,
+               conditions: Iterable[state_pb2.Precondition] = ()) -> None:
+        """Apply mutations of one key atomically, or raise PreconditionFailed."""
+        run(commit_one_key(self._api, mutations, conditions))
+
+    def batch(self) -> Batch:
+        return Batch(self._api)
+
+    def read_batch(self) -> ReadBatch:
+        return ReadBatch(self._api)
+
+    def flush(self, timeout: float | None = None) -> None:
+        """Wait until all batches that were started so far are resolved. Each Pending has its result."""
+        run(self._api.writer.flush(self._api.deadline(timeout)))
+
+    def key_groups(self) -> int:
+        """Return the number of key groups, which never changes."""
+        return run(self._api.key_groups())
+
+    def close(self) -> None:
+        """Batches that are still open fail."""
+        self._api.close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()

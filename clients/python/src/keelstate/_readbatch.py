@@ -1,0 +1,60 @@
+"""Batches of reads."""
+
+import reprlib
+from typing import Any, Generic, TypeVar
+
+from ._api import Api
+from ._errors import invalid
+from ._operations import Query
+from ._reader import checked
+from .v1 import state_pb2 as pb
+
+T = TypeVar("T")
+
+
+class Answer(Generic[T]):
+    """The result of one query of a ReadBatch."""
+
+    def __init__(self, query: Query[T]) -> None:
+        self._query = query
+        self._answers: list[pb.Answer] | None = None
+
+    def get(self) -> T:
+        """Return the result of the last run, or raise the error of this query."""
+        if self._answers is None:
+            raise invalid("it has not been read; call the batch's run first", "answer")
+        return self._query._decode(checked(self._answers))
+
+
+class ReadBatchCore:
+    """Queries of any states and keys. All shards are asked at once, each at an instant of its own.
+
+    The queries of one shard are answered from one instant if they are at most 1,000 and their answers
+    fit in 16 MiB.
+    """
+
+    def __init__(self, api: Api) -> None:
+        self._api = api
+        self._asked: list[Answer[Any]] = []
+
+    def add(self, query: Query[T]) -> Answer[T]:
+        if not isinstance(query, Query):
+            raise invalid(f"use the result of a method such as get_op, not {reprlib.repr(query)}", "query")
+        answer = Answer(query)
+        self._asked.append(answer)
+        return answer
+
+    async def _run(self) -> None:
+        asked = list(self._asked)
+        queries: list[bytes] = []
+        hashes: list[int] = []
+        for answer in asked:
+            answer._answers = None
+            queries += answer._query._encoded
+            hashes += answer._query._hashes
+        read = await self._api.read_at(queries, hashes, self._api.connection.deadline())
+        start = 0
+        for answer in asked:
+            answer._answers = read.answers[start:start + len(answer._query._encoded)]
+            start += len(answer._answers)
+        checked(read.answers)

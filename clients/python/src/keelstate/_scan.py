@@ -1,0 +1,109 @@
+"""Scans key groups in order, each at the shard that has it at the time."""
+
+import dataclasses
+import threading
+import time
+from collections.abc import Generator, Sequence
+from contextlib import closing
+
+import grpc
+
+from ._connection import ATTEMPT_SECONDS
+from ._errors import closed, from_detail, refusal
+from ._fork import using_grpc
+from ._reader import read_again
+from ._router import NO_REPLICA, Pace, Router
+from ._topology import Route
+from .v1 import common_pb2
+from .v1 import state_pb2 as pb
+
+_SILENT = refusal("deadline", "the node has sent no page in time")
+
+
+class _Broken(Exception):
+    def __init__(self, why: common_pb2.ErrorDetail) -> None:
+        self.why = why
+
+
+def _cursor_group(cursor: bytes, key_groups: int) -> int:
+    """Version 1 of a cursor is the version, a tag, and a stored key, which starts with its group."""
+    size = 1 if key_groups <= 128 else 2
+    return int.from_bytes(cursor[2:2 + size], "big") if len(cursor) >= 2 + size and cursor[0] == 1 else -1
+
+
+def _stream(router: Router, route: Route, request: pb.ScanRequest) -> Generator[pb.ScanPage, None, None]:
+    """Each page has the time of an attempt. What the consumer takes for its items does not count."""
+    if not route.address:
+        raise _Broken(NO_REPLICA)
+    with using_grpc():
+        try:
+            attempt = dataclasses.replace(router.connection.attempt(0, route.address), seconds=None)
+            stream = attempt.stream("State/Scan", request, pb.ScanPage)
+        except ValueError:  # gRPC's error for a closed channel
+            raise closed() from None
+        try:
+            while True:
+                timer = threading.Timer(ATTEMPT_SECONDS, stream.cancel)
+                timer.daemon = True
+                timer.start()
+                try:
+                    page = next(stream, None)
+                finally:
+                    timer.cancel()
+                if page is None:
+                    return
+                yield page
+                router.connection.check_process()
+        except grpc.RpcError as e:
+            raise _Broken(_SILENT if stream.cancelled() else router.connection.explain(e, attempt)) from None
+        finally:
+            stream.cancel()
+
+
+def scan(router: Router, request: pb.ScanRequest, lo: int,
+         hi: int) -> Generator[Sequence[pb.ScanItem], None, None]:
+    """Yield pages. A broken stream is resumed after its last page, at a later instant.
+
+    A rollback ends a scan that has begun, which would otherwise mix what was with what is.
+    """
+    connection = router.connection
+    era, limited, begun = connection.eras.current, request.limit > 0, False
+    pace, deadline = Pace(), connection.deadline()
+    refusers: set[str] = set()
+    while lo < hi:
+        with router.lock:
+            route = router.route(lo)
+        request.shard, request.epoch = route.span.shard, route.epoch
+        request.range.lo, request.range.hi = lo, min(hi, route.span.hi)
+        request.metadata_revision = connection.revision
+        if not begun:
+            request.incarnation = route.incarnation
+        complete = False
+        try:
+            with closing(_stream(router, route, request)) as pages:
+                for page in pages:
+                    begun, complete, request.cursor = True, not page.cursor, page.cursor
+                    era.saw(request.incarnation)
+                    connection.saw(barrier=page.token.barrier)
+                    if limited and len(page.items) >= request.limit:
+                        yield page.items[:request.limit]
+                        return
+                    if limited:
+                        request.limit -= len(page.items)
+                    yield page.items
+                    pace, deadline = Pace(), connection.deadline()
+            complete = True
+        except _Broken as broken:
+            why = broken.why
+        if complete:
+            lo, request.cursor, refusers = request.range.hi, b"", set()
+            continue
+        if lo <= (group := _cursor_group(request.cursor, router.topology.layout.key_groups)) < hi:
+            lo = group
+        with router.lock:
+            router.failed(route, why, pace)
+            if not (read_again(router, route, why, refusers) or why.reason == "rolled_back" and not begun):
+                raise from_detail(why)
+        if time.monotonic() + (pause := pace.next()) >= deadline:
+            raise from_detail(pace.expired())
+        connection.pause(pause)

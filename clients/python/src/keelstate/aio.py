@@ -1,0 +1,303 @@
+"""The client for asyncio. Its classes do what those of the same name in keelstate do.
+
+Methods that use the network are coroutines or asynchronous generators. Callbacks may be coroutine
+functions. Codecs, errors and results are those of keelstate. A write whose task is cancelled has an
+unknown outcome.
+"""
+
+import asyncio
+import os
+from collections.abc import AsyncGenerator, Callable, Iterable, Mapping
+from datetime import datetime
+from typing import Self
+
+from ._batch import BatchCore, PendingCore, Result, commit_one_key
+from ._broadcast import BroadcastCore, Update
+from ._client import connect
+from ._codecs import Codec
+from ._errors import Error
+from ._join import JoinCore, JoinerCore, JoinRow, L
+from ._joinsend import JoinRecord
+from ._keyspace import TTL, KeyspaceCore
+from ._mirror import MirrorCore
+from ._operatorlist import OperatorListCore, open_operator_list
+from ._readbatch import ReadBatchCore
+from ._states import (
+    AppendingCore, Item, K, KeyItem, ListCore, MapCore, R, ScanItem, SingleCore, StateCore, U, V, ValueCore)
+from ._waiting import LoopWaiter, each_async
+from .v1 import nonkeyed_pb2, state_pb2
+
+__all__ = [
+    "Client", "Keyspace", "Value", "List", "Map", "Fold", "Join", "Joiner",
+    "Batch", "Pending", "ReadBatch", "Broadcast", "Mirror", "OperatorList",
+]
+
+
+class _State(StateCore[K, V, R]):
+    async def clear(self, key: K) -> None:
+        await self._write(self.clear_op(key))
+
+    def scan(self, *, key_groups: range | None = None, all_namespaces: bool = False,
+             limit: int | None = None) -> AsyncGenerator[ScanItem[K, R], None]:
+        return each_async(self._scan(self._scan_item, key_groups, all_namespaces, limit))
+
+    def scan_keys(self, *, key_groups: range | None = None, all_namespaces: bool = False,
+                  limit: int | None = None) -> AsyncGenerator[KeyItem[K], None]:
+        return each_async(self._scan(self._key_item, key_groups, all_namespaces, limit, keys_only=True))
+
+
+class _Single(SingleCore[K, V, R], _State[K, V, R]):
+    async def get(self, key: K) -> R | None:
+        return await self._api.ask(self.get_op(key))
+
+    async def get_many(self, keys: Iterable[K]) -> list[R | None]:
+        return await self._api.ask(self.get_many_op(keys))
+
+    async def load(self, key: K) -> Item[R] | None:
+        return await self._api.ask(self.load_op(key))
+
+
+class _Appending(AppendingCore[K, V, R], _State[K, V, R]):
+    async def add(self, key: K, *elements: V) -> None:
+        await self._write(self.add_op(key, *elements))
+
+    async def merge_namespaces(self, key: K, *sources: str | bytes | None) -> None:
+        await self._write(self.merge_namespaces_op(key, *sources))
+
+
+class Value(ValueCore[K, V], _Single[K, V, V]):
+    """One value per key."""
+
+    async def set(self, key: K, value: V) -> None:
+        await self._write(self.set_op(key, value))
+
+    async def compare_and_set(self, key: K, expected: V | None, value: V) -> bool:
+        return await self._compare_and_set(key, expected, value)
+
+
+class Fold(_Single[K, V, R], _Appending[K, V, R]):
+    """Reducing or Aggregating state: add elements, and get the function's result."""
+
+
+class List(ListCore[K, V], _Appending[K, V, V]):
+    """A list per key."""
+
+    async def get(self, key: K) -> list[V]:
+        return await self._get(key)
+
+    async def update(self, key: K, elements: Iterable[V]) -> None:
+        await self._write(self.update_op(key, elements))
+
+    async def is_empty(self, key: K) -> bool:
+        return await self._api.ask(self._is_empty_op(key))
+
+
+class Map(MapCore[K, U, V], _State[K, V, tuple[U, V | None]]):
+    """A map per key. The value None is an entry that is present and null."""
+
+    async def get(self, key: K, user_key: U) -> V | None:
+        return await self._api.ask(self.get_op(key, user_key))
+
+    async def load(self, key: K, user_key: U) -> Item[V | None] | None:
+        return await self._api.ask(self.load_op(key, user_key))
+
+    async def contains(self, key: K, user_key: U) -> bool:
+        return await self._api.ask(self.contains_op(key, user_key))
+
+    async def is_empty(self, key: K) -> bool:
+        return await self._api.ask(self._is_empty_op(key))
+
+    def items(self, key: K) -> AsyncGenerator[tuple[U, V | None], None]:
+        return each_async(self._items(key))
+
+    async def put(self, key: K, user_key: U, value: V | None) -> None:
+        await self._write(self.put_op(key, user_key, value))
+
+    async def put_all(self, key: K, entries: Mapping[U, V | None]) -> None:
+        await self._write(self.put_all_op(key, entries))
+
+    async def remove(self, key: K, *user_keys: U) -> None:
+        await self._write(self.remove_op(key, *user_keys))
+
+
+class Joiner(JoinerCore[K, L, R]):
+    async def add(self, record: JoinRecord) -> None:
+        await self._add(record)
+
+    async def flush(self) -> None:
+        await self._flush()
+
+
+class Join(JoinCore[K, L, R]):
+    """Joins two streams of records by key, on the shards."""
+
+    def joiner(self, emit: Callable[[JoinRow[K, L, R]], object], *, max_records: int = 1000,
+               max_bytes: int = 1 << 20, max_delay: float = 0.01) -> Joiner[K, L, R]:
+        return Joiner(self, emit, max_records, max_bytes, max_delay)
+
+    async def clear(self, key: K) -> None:
+        await self._state._write(self._state.clear_op(key))
+
+    async def recover(self, emit: Callable[[JoinRow[K, L, R]], object]) -> None:
+        await self._recover(emit)
+
+
+class Keyspace(KeyspaceCore[K]):
+    """States with one key type. Each method opens a state, and declares it if it is new."""
+
+    async def value(self, name: str, values: Codec[V], *, ttl: TTL | None = None) -> Value[K, V]:
+        return Value(*await self._value(name, values, ttl), values, values)
+
+    async def list(self, name: str, elements: Codec[V], *, ttl: TTL | None = None) -> List[K, V]:
+        return List(*await self._list(name, elements, ttl), elements)
+
+    async def map(self, name: str, user_keys: Codec[U], values: Codec[V], *,
+                  ttl: TTL | None = None) -> Map[K, U, V]:
+        return Map(*await self._map(name, user_keys, values, ttl), user_keys, values)
+
+    async def reducing(self, name: str, function: str, elements: Codec[V], *,
+                       ttl: TTL | None = None) -> Fold[K, V, V]:
+        return Fold(*await self._reducing(name, function, elements, ttl), elements, elements)
+
+    async def aggregating(self, name: str, function: str, elements: Codec[V], result: Codec[R], *,
+                          ttl: TTL | None = None) -> Fold[K, V, R]:
+        return Fold(*await self._aggregating(name, function, elements, result, ttl), elements, result)
+
+    async def join(self, name: str, kind: str, left: Codec[L], right: Codec[R], *,
+                   ttl: TTL | None = None) -> Join[K, L, R]:
+        return Join(await self._join(name, kind, left, right, ttl), self._name, kind, left, right)
+
+    async def key_group(self, key: K) -> int:
+        return await self._key_group(key)
+
+    async def advance_watermark(self, event_time: datetime) -> None:
+        await self._advance_watermark(event_time)
+
+
+class Mirror(MirrorCore[K, V]):
+    async def wait_for_revision(self, revision: int, timeout: float | None = None) -> None:
+        await self._wait_for_revision(revision, timeout)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()
+
+
+class Broadcast(BroadcastCore[K, V]):
+    """Writes return their revision. The value None is an entry that is present and null."""
+
+    async def put(self, key: K, value: V | None) -> int:
+        return await self.put_all({key: value})
+
+    async def put_all(self, entries: Mapping[K, V | None], *, replace: bool = False) -> int:
+        return await self._put_all(entries, replace)
+
+    async def remove(self, *keys: K) -> int:
+        return await self._remove(keys)
+
+    async def clear(self) -> int:
+        return await self.put_all({}, replace=True)
+
+    async def get(self, key: K, *, linearizable: bool = False) -> V | None:
+        return await self._get(key, linearizable)
+
+    async def contains(self, key: K, *, linearizable: bool = False) -> bool:
+        return await self._entry(key, linearizable) is not None
+
+    async def entries(self, *, linearizable: bool = False) -> dict[K, V | None]:
+        return await self._entries(linearizable)
+
+    def watch(self, *,
+              on_error: Callable[[Error], object] | None = None) -> AsyncGenerator[Update[K, V], None]:
+        return each_async(self._watch(on_error))
+
+    async def mirror(self) -> Mirror[K, V]:
+        mirror = Mirror(self)
+        await mirror._open()
+        return mirror
+
+
+class OperatorList(OperatorListCore[V]):
+    """A list for each subtask. Writes return their revision, and reads are linearizable."""
+
+    async def get(self, subtask: int) -> list[V]:
+        return await self._read(**self._address(subtask))
+
+    async def all(self) -> list[V]:
+        return await self._read(all=True)
+
+    async def add(self, subtask: int, *elements: V) -> int:
+        return await self._write(nonkeyed_pb2.NON_KEYED_OP_ADD, subtask, elements)
+
+    async def update(self, subtask: int, elements: Iterable[V]) -> int:
+        return await self._write(nonkeyed_pb2.NON_KEYED_OP_REPLACE, subtask, elements)
+
+    async def clear(self, subtask: int) -> int:
+        return await self.update(subtask, ())
+
+    async def drop(self) -> int:
+        return await self._write(nonkeyed_pb2.NON_KEYED_OP_DROP, 0)
+
+
+class Pending(PendingCore):
+    async def wait(self, timeout: float | None = None) -> Result:
+        return await self._wait(timeout)
+
+
+class Batch(BatchCore):
+    async def start(self) -> Pending:
+        return Pending(self._api, await self._start())
+
+    async def commit(self) -> Result:
+        return await self._commit()
+
+
+class ReadBatch(ReadBatchCore):
+    async def run(self) -> None:
+        await self._run()
+
+
+class Client:
+    """As keelstate.Client with `direct`. Tasks may share it."""
+
+    def __init__(self, endpoints: str | Iterable[str], *, certs_dir: str | os.PathLike[str] | None = None,
+                 timeout: float = 30.0) -> None:
+        self._api = connect(endpoints, certs_dir, timeout, LoopWaiter(), direct=True)
+
+    def keyspace(self, name: str, keys: Codec[K]) -> Keyspace[K]:
+        return Keyspace(self._api, name, keys)
+
+    def broadcast(self, name: str, keys: Codec[K], values: Codec[V]) -> Broadcast[K, V]:
+        return Broadcast(self._api, name, keys, values)
+
+    async def operator_list(self, name: str, elements: Codec[V], *, parallelism: int | None = None,
+                            distribution: str = "split") -> OperatorList[V]:
+        info = await open_operator_list(self._api, name, elements, parallelism, distribution)
+        return OperatorList(self._api, info, elements)
+
+    async def commit(self, *mutations: state_pb2.Mutation,
+                     conditions: Iterable[state_pb2.Precondition] = ()) -> None:
+        await commit_one_key(self._api, mutations, conditions)
+
+    def batch(self) -> Batch:
+        return Batch(self._api)
+
+    def read_batch(self) -> ReadBatch:
+        return ReadBatch(self._api)
+
+    async def flush(self, timeout: float | None = None) -> None:
+        await self._api.writer.flush(self._api.deadline(timeout))
+
+    async def key_groups(self) -> int:
+        return await self._api.key_groups()
+
+    async def close(self) -> None:
+        await asyncio.to_thread(self._api.close)
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *exception: object) -> None:
+        await self.close()
