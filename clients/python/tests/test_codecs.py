@@ -1,4 +1,5 @@
 import json
+import random
 import unittest
 from pathlib import Path
 
@@ -28,6 +29,16 @@ class Codecs(unittest.TestCase):
             found = key_hashes(vector["type"])[bytes.fromhex(vector["encoded_hex"])]
             self.assertEqual((found, found % 128, found % 32768),
                              (vector["mix"], vector["group_m128"], vector["group_m32768"]), vector)
+
+    def test_many_keys_hash_as_single_ones_do(self):
+        rng = random.Random(1)
+        ascii = [bytes(rng.choices(range(128), k=rng.randrange(65))) for _ in range(3000)]
+        for name, keys in [
+            ("string", ascii), ("string", [b""] * 20), ("string", [*ascii[:20], "é😀".encode()]),
+            ("string", [*ascii[:20], b"x" * 99]), ("int64", [rng.randbytes(8) for _ in range(3000)]),
+            *((v["type"], [bytes.fromhex(v["encoded_hex"])] * 20) for v in VECTORS["keys"]),
+        ]:
+            self.assertEqual(key_hashes(name).of_all(keys), [key_hashes(name)[key] for key in keys], name)
 
     def test_invalid_encodings(self):
         for vector in VECTORS["invalid_encodings"]:

@@ -189,6 +189,15 @@ class Pipeline(Tapped):
         self.client.batch().add(self.log.add_op("k", 2)).commit()
         self.assertEqual(self.log.get("k"), [0, 1, 2])
 
+    def test_the_session_is_renewed_while_a_write_is_open(self):
+        self.tap.rule = lambda request: LOSE_ANSWER
+        pending, session = self.start(1), self.client._api.writer._session
+        session.renewed -= 3600
+        until(lambda: not session.due())
+        self.tap.heal()
+        pending.wait()
+        self.assertEqual(self.log.get("k"), [0, 1])
+
     def test_close_fails_open_writes(self):
         self.tap.rule = lambda request: LOSE_ANSWER
         pending = self.start(1)

@@ -10,7 +10,7 @@ from ._era import Era
 from ._errors import Error, invalid
 from ._keygroups import key_hashes
 from ._operations import Query
-from ._reader import Read, checked
+from ._reader import Read
 from ._routed import Routed
 from ._router import Router
 from ._sessions import Sessions
@@ -74,7 +74,7 @@ class Api:
         deadline = self.connection.deadline()
         if self.direct:
             read = await self.read_at(query._encoded, query._hashes, deadline)
-            return query._decode(checked(read.answers))
+            return query._decode(read.checked())
         encoded = b"".join(fields(pb.ReadRequest.QUERIES_FIELD_NUMBER, query._encoded))
         queries = list(pb.ReadRequest.FromString(encoded).queries)
         return query._decode(await self.blocking(lambda: self.routed.read_all(queries, deadline)))
@@ -86,7 +86,7 @@ class Api:
             return result.answers, result.token.incarnation
         hashes = await self.hashes([(query.state, query.key) for query in queries])
         read = await self.read_at([query.SerializeToString() for query in queries], hashes, deadline)
-        return checked(read.answers), read.token.incarnation if read.token else 0
+        return read.checked(), read.token.incarnation if read.token else 0
 
     async def write_routed(self, mutations: Sequence[pb.Mutation], conditions: Iterable[pb.Precondition] = (),
                            in_session: bool = True) -> None:

@@ -16,7 +16,6 @@ from ._codecs import BYTES, Codec
 from ._era import Era
 from ._errors import Error, InvalidArgument, OutcomeUnknown, invalid
 from ._joinsend import MAX_RECORDS, JoinBuffer, JoinKey, JoinRecord, Ticket
-from ._reader import checked
 from ._states import K, MapCore, R, namespace_of
 from .v1 import state_pb2 as pb
 
@@ -229,7 +228,7 @@ class JoinerCore(Generic[K, L, R]):
                 user_key=_page_key(key.joined[0], key.joined[0].page)).SerializeToString() for key in keys]
             hashes = await self._api.hashes([(key.cell.state, key.cell.key) for key in keys])
             read = await self._api.read_at(queries, hashes, self._api.connection.deadline())
-            for key, answer in zip(keys, checked(read.answers)):
+            for key, answer in zip(keys, read.checked()):
                 ticket = key.joined[0]
                 if answer.found:
                     more = await self._join._emit_page(key.cell, answer.value, ticket, self._emit)

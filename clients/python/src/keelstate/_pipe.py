@@ -1,6 +1,7 @@
 """Many requests at once on one WriteStream or ReadStream."""
 
 import threading
+import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -20,6 +21,9 @@ _REPLIES = {WRITES: state_pb2.WriteResults, READS: state_pb2.ReadResults}
 _MESSAGE_BYTES = 1 << 20
 _MESSAGE_REQUESTS = 512
 _IDLE_SECONDS = 10.0
+# While so many requests are unanswered, further ones wait this long to share a message.
+_LINGER_REQUESTS = 4
+_LINGER_SECONDS = 0.005
 # A node refuses a stream for these reasons before it reads from it.
 _UNREAD = ("unauthenticated", "permission_denied", "identity_mismatch")
 
@@ -39,6 +43,7 @@ class Pipe:
         self._queued: dict[int, tuple[bytes, Done]] = {}
         self._sent: dict[int, Done] = {}
         self._call: Any = None
+        self._last_message = 0.0
 
     def send(self, request: bytes, done: Done) -> int:
         """Queue an encoded request without a tag, and return its tag."""
@@ -103,6 +108,8 @@ class Pipe:
                 for result in message.results:
                     if done := self._sent.pop(result.tag, None):
                         done(result, result.error if result.HasField("error") else None)
+                if self._queued and len(self._sent) < _LINGER_REQUESTS:
+                    self._work.notify()
 
     def _messages(self) -> Iterator[bytes]:
         while pieces := self._take():
@@ -111,10 +118,7 @@ class Pipe:
     def _take(self) -> list[bytes]:
         """Wait for requests. Return the pieces of one message, or none at the end."""
         with self._lock:
-            while self.open and not self._queued:
-                tag = self._tag
-                if not self._work.wait(_IDLE_SECONDS) and tag == self._tag and not self._sent:
-                    self.open = False
+            self._wait_for_requests()
             pieces: list[bytes] = []
             taken: list[int] = []
             size = 0
@@ -128,4 +132,17 @@ class Pipe:
                 taken.append(tag)
             for tag in taken:
                 del self._queued[tag]
+            self._last_message = 0.0 if self._queued else time.monotonic()  # what did not fit follows at once
             return pieces
+
+    def _wait_for_requests(self) -> None:
+        while self.open:
+            if not self._queued:
+                tag = self._tag
+                if not self._work.wait(_IDLE_SECONDS) and tag == self._tag and not self._sent:
+                    self.open = False
+                continue
+            linger = self._last_message + _LINGER_SECONDS - time.monotonic()
+            if linger <= 0 or len(self._sent) < _LINGER_REQUESTS:
+                return
+            self._work.wait(linger)

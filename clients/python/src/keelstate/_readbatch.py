@@ -6,8 +6,7 @@ from typing import Any, Generic, TypeVar
 from ._api import Api
 from ._errors import invalid
 from ._operations import Query
-from ._reader import checked
-from .v1 import state_pb2 as pb
+from ._reader import Read
 
 T = TypeVar("T")
 
@@ -17,13 +16,14 @@ class Answer(Generic[T]):
 
     def __init__(self, query: Query[T]) -> None:
         self._query = query
-        self._answers: list[pb.Answer] | None = None
+        self._read: Read | None = None
+        self._start = 0
 
     def get(self) -> T:
         """Return the result of the last run, or raise the error of this query."""
-        if self._answers is None:
+        if self._read is None:
             raise invalid("it has not been read; call the batch's run first", "answer")
-        return self._query._decode(checked(self._answers))
+        return self._query._decode(self._read.checked(self._start, self._start + len(self._query._encoded)))
 
 
 class ReadBatchCore:
@@ -49,12 +49,10 @@ class ReadBatchCore:
         queries: list[bytes] = []
         hashes: list[int] = []
         for answer in asked:
-            answer._answers = None
+            answer._read, answer._start = None, len(queries)
             queries += answer._query._encoded
             hashes += answer._query._hashes
         read = await self._api.read_at(queries, hashes, self._api.connection.deadline())
-        start = 0
         for answer in asked:
-            answer._answers = read.answers[start:start + len(answer._query._encoded)]
-            start += len(answer._answers)
-        checked(read.answers)
+            answer._read = read
+        read.checked()

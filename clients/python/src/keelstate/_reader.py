@@ -75,6 +75,17 @@ class Read:
         self._pace = Pace()
         self._refusers: set[str] = set()
         self._broken_streams = 0
+        self._failed = False  # some answer has had an error
+
+    def checked(self, start: int = 0, stop: int | None = None) -> list[pb.Answer]:
+        """Return some answers, or raise the first of their errors."""
+        answers = self.answers[start:stop]
+        for answer in answers if self._failed else ():
+            if answer.HasField("error"):
+                error = from_detail(answer.error)
+                error.ordinal = None  # it counts within one request
+                raise error
+        return answers
 
     async def run(self, deadline: float) -> None:
         connection = self._router.connection
@@ -172,24 +183,18 @@ class Read:
         if len(answers) != len(request.positions):
             return self._fail(request.positions, refusal("internal", "a node left out answers"))
         self._router.answered(request.route)
-        crowded_out = []
+        crowded_out, all_answers = [], self.answers
         for position, answer in zip(request.positions, answers):
-            self.answers[position] = answer
-            if answer.HasField("error") and answer.error.reason == "too_large":
+            all_answers[position] = answer
+            if not answer.HasField("error"):
+                continue
+            self._failed = True
+            if answer.error.reason == "too_large":
                 crowded_out.append(position)
         return crowded_out if len(crowded_out) < len(answers) else []
 
     def _fail(self, positions: list[int], why: common_pb2.ErrorDetail) -> list[int]:
-        failed = pb.Answer(error=why)
+        failed, self._failed = pb.Answer(error=why), True
         for position in positions:
             self.answers[position] = failed
         return []
-
-
-def checked(answers: list[pb.Answer]) -> list[pb.Answer]:
-    for answer in answers:
-        if answer.HasField("error"):
-            error = from_detail(answer.error)
-            error.ordinal = None  # it counts within one request
-            raise error
-    return answers

@@ -132,7 +132,7 @@ class StateCore(Generic[K, V, R]):
         """Return the template with each key and its fields in `columns`, and the hashes of the keys."""
         encoded = self._keys._encode_all(keys)
         return (messages(template.SerializeToString(), fields(template.KEY_FIELD_NUMBER, encoded), *columns),
-                list(map(key_hashes(self._keys.type_name).__getitem__, encoded)))
+                key_hashes(self._keys.type_name).of_all(encoded))
 
     def _mutations(self, op: pb.MutationOp, keys: Sequence[K], *columns: list[bytes]) -> Mutations:
         template = pb.Mutation(
