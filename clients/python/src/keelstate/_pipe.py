@@ -21,9 +21,10 @@ _REPLIES = {WRITES: state_pb2.WriteResults, READS: state_pb2.ReadResults}
 _MESSAGE_BYTES = 1 << 20
 _MESSAGE_REQUESTS = 512
 _IDLE_SECONDS = 10.0
-# While so many requests are unanswered, further ones wait this long to share a message.
+# In Python a message costs more than a hundred mutations do. So while this many requests are
+# unanswered, further ones gather until they are half as many, but no longer than this.
 _LINGER_REQUESTS = 4
-_LINGER_SECONDS = 0.005
+_LINGER_SECONDS = 0.02
 # A node refuses a stream for these reasons before it reads from it.
 _UNREAD = ("unauthenticated", "permission_denied", "identity_mismatch")
 
@@ -48,9 +49,9 @@ class Pipe:
     def send(self, request: bytes, done: Done) -> int:
         """Queue an encoded request without a tag, and return its tag."""
         self._tag += 1
-        if not self._queued:
-            self._work.notify()
         self._queued[self._tag] = request, done
+        if len(self._queued) == 1 or self._worth_sending():
+            self._work.notify()
         return self._tag
 
     def recall(self, tag: int) -> bool:
@@ -108,7 +109,7 @@ class Pipe:
                 for result in message.results:
                     if done := self._sent.pop(result.tag, None):
                         done(result, result.error if result.HasField("error") else None)
-                if self._queued and len(self._sent) < _LINGER_REQUESTS:
+                if self._queued and self._worth_sending():
                     self._work.notify()
 
     def _messages(self) -> Iterator[bytes]:
@@ -135,6 +136,9 @@ class Pipe:
             self._last_message = 0.0 if self._queued else time.monotonic()  # what did not fit follows at once
             return pieces
 
+    def _worth_sending(self) -> bool:
+        return len(self._sent) < _LINGER_REQUESTS or 2 * len(self._queued) >= len(self._sent)
+
     def _wait_for_requests(self) -> None:
         while self.open:
             if not self._queued:
@@ -143,6 +147,6 @@ class Pipe:
                     self.open = False
                 continue
             linger = self._last_message + _LINGER_SECONDS - time.monotonic()
-            if linger <= 0 or len(self._sent) < _LINGER_REQUESTS:
+            if linger <= 0 or self._worth_sending():
                 return
             self._work.wait(linger)
