@@ -37,6 +37,7 @@ func runSlow(ctx context.Context, r *runner) tally {
 		return failure(slowStage, "go list", err.Error())
 	}
 	t := r.goTest(ctx, slowStage, []string{"./tests/crashtest"}, "-count=1", "-parallel", "3", "-run", exactly(slowTests))
+	t.add(r.goTest(ctx, slowStage, []string{"./tests/packaging"}, "-tags", "packages", "-count=1", "-run", "^TestPythonWheel$"))
 	t.add(r.goTest(ctx, slowStage, pkgs))
 	return t
 }

@@ -1,0 +1,69 @@
+//go:build packages
+
+package packaging
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/keelstate/keelstate/tests/procs"
+)
+
+// debianPython sees Debian's grpcio and protobuf. The one on PATH may not.
+const debianPython = "/usr/bin/python3"
+
+// TestPythonWheel uses the wheel as a user's project does, with the newest libraries and with Debian's.
+// The stage slow runs it too.
+func TestPythonWheel(t *testing.T) {
+	dir := t.TempDir()
+	node, source, project := filepath.Join(dir, "keelstate-node"), filepath.Join(dir, "source"), filepath.Join(dir, "project")
+	check(t, procs.Build(node, "cmd/node"))
+	check(t, os.CopyFS(source, os.DirFS("../../clients/python"))) // pip builds in place
+	check(t, os.CopyFS(project, os.DirFS("testdata/python")))
+	python := func(t *testing.T, path, binary string, args ...string) (string, error) {
+		cmd := exec.CommandContext(t.Context(), debianPython, append([]string{"-B"}, args...)...)
+		cmd.Dir = project
+		cmd.Env = append(cmd.Environ(), "PYTHONPATH="+path, "KEELSTATE_NODE_BINARY="+binary)
+		out, err := cmd.CombinedOutput()
+		return string(out), err
+	}
+	pip := func(t *testing.T, args ...string) {
+		if out, err := python(t, "", "", append([]string{"-m", "pip"}, args...)...); err != nil {
+			t.Fatalf("pip %v: %v\n%s", args, err, out)
+		}
+	}
+	pip(t, "wheel", "--no-index", "--no-deps", "--no-build-isolation", "--wheel-dir", dir, source)
+	check(t, os.RemoveAll(source))
+	wheels, err := filepath.Glob(filepath.Join(dir, "keelstate-*-py3-none-any.whl"))
+	if err != nil || len(wheels) != 1 {
+		t.Fatalf("the wheels are %v, %v", wheels, err)
+	}
+
+	for _, libraries := range []string{"newest", "debian"} {
+		t.Run(libraries, func(t *testing.T) {
+			site := t.TempDir()
+			from := site // where grpcio and protobuf must come from
+			if libraries == "debian" {
+				from = "/usr/lib/python3/"
+				pip(t, "install", "--target", site, "pytest")
+				pip(t, "install", "--target", site, "--no-deps", wheels[0])
+			} else {
+				pip(t, "install", "--target", site, "pytest", wheels[0])
+			}
+			out, err := python(t, site, "", "-c", "import grpc, google.protobuf as p; print(grpc.__file__); print(p.__file__)")
+			if err != nil || strings.Count("\n"+out, "\n"+from) != 2 {
+				t.Fatalf("the libraries are not from %s: %v\n%s", from, err, out)
+			}
+			pytest := []string{"-m", "pytest", "-p", "no:cacheprovider", "-q"}
+			if out, err := python(t, site, node, pytest...); err != nil || !strings.Contains(out, "3 passed") {
+				t.Errorf("with a node: %v\n%s", err, out)
+			}
+			if out, err := python(t, site, node+"-absent", pytest...); err == nil || !strings.Contains(out, "set KEELSTATE_NODE_BINARY to its path") {
+				t.Errorf("without a node: %v\n%s", err, out)
+			}
+		})
+	}
+}
