@@ -86,7 +86,8 @@ class Pipeline(Tapped):
         self.assertEqual(self.log.get("k"), [0, 1, 2, 3])
 
     def test_order_survives_losses_beyond_the_window(self):
-        self.tap.rule = lambda r: {5: LOSE_ANSWER, 300: LOSE_REQUEST}.get(r.sequence, PASS)
+        verdicts = {5: LOSE_ANSWER} | dict.fromkeys(range(300, 701), LOSE_REQUEST)
+        self.tap.rule = lambda request: verdicts.get(request.sequence, PASS)
         pending = [self.start(n) for n in range(1, 700)]
         until(lambda: len(self.tap.requests) >= 3 + 512)
         self.assertEqual(max(request.sequence for _, _, request in self.tap.requests), 4 + 512)
@@ -149,7 +150,6 @@ class Pipeline(Tapped):
             client = self.connect(node.endpoint)
             log = client.keyspace(self.name, STRING).list("l", INT64)
             client.batch().add(log.add_op("k", 1)).commit()
-            self.tap.heal()  # the node would wait for the stream
         until(lambda: not any(pipe.open for pipe in client._api.router._pipes.values()))
         with self.fails("deadline", "unavailable"):
             pending = client.batch().add(log.add_op("k", 2)).start()

@@ -12,7 +12,9 @@ class TestNode(unittest.TestCase):
         with mock.patch.dict(os.environ, KEELSTATE_NODE_BINARY=str(NODE)), Node() as node:
             with Client(node.endpoint) as client:
                 self.assertEqual(client.key_groups(), 128)
-        self.assertEqual(node._process.returncode, 0)
+            self.assertTrue(os.listdir(node._directory.name))
+        self.assertIsNotNone(node._process.returncode)
+        self.assertFalse(os.path.exists(node._directory.name))
 
     def test_failures_name_their_cause(self):
         with mock.patch.dict(os.environ, PATH="", KEELSTATE_NODE_BINARY=""):

@@ -13,7 +13,6 @@ _BINARY = "keelstate-node"
 _VARIABLE = "KEELSTATE_NODE_BINARY"
 _READY = "KEELSTATE_ENDPOINTS="
 _START_SECONDS = 60.0
-_STOP_SECONDS = 15.0
 
 
 class NodeError(RuntimeError):
@@ -33,11 +32,14 @@ class Node:
             raise NodeError(f"the program {wanted!r} was not found or is not executable; install Keelstate "
                             f"and put {_BINARY} on the PATH, or set {_VARIABLE} to its path")
         command = [program, "dev", "--grpc-addr", "127.0.0.1:0", "--http-addr", "", "--shards", str(shards)]
+        self._directory = tempfile.TemporaryDirectory(prefix="keelstate-test-")
         with tempfile.TemporaryFile() as log:
             try:
                 self._process = subprocess.Popen(
-                    command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=log)
+                    command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=log,
+                    env={**os.environ, "TMPDIR": self._directory.name})
             except OSError as e:
+                self._directory.cleanup()
                 raise NodeError(f"{program} cannot be run ({e}); use a build for this machine") from e
             try:
                 line = self._first_line()
@@ -60,13 +62,10 @@ class Node:
             timer.cancel()
 
     def close(self) -> None:
-        """Stop the node, which removes its data."""
+        """Kill the node and remove its data. An orderly stop would wait for clients that are still open."""
         with self._process:
-            self._process.terminate()
-            try:
-                self._process.wait(_STOP_SECONDS)
-            except subprocess.TimeoutExpired:
-                self._process.kill()
+            self._process.kill()
+        self._directory.cleanup()
 
     def __enter__(self) -> Self:
         return self
