@@ -1,0 +1,119 @@
+// Command windows adds up each day's flight delays per airport, exactly once. See README.md.
+package main
+
+import (
+	"cmp"
+	"context"
+	"encoding/csv"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"log"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	keel "github.com/keelstate/keelstate/client"
+)
+
+var (
+	endpoints = flag.String("endpoints", "127.0.0.1:7401", "nodes, separated by commas")
+	certsDir  = flag.String("certs-dir", "", "directory written by keelctl certs client; turns on TLS")
+	keyspace  = flag.String("keyspace", "windows", "keyspace of the states")
+	by        = flag.String("by", "origin", "column of the airport")
+	worker    = flag.Int("worker", 0, "number of this worker, from 0")
+	workers   = flag.Int("workers", 1, "number of workers")
+	final     = flag.Bool("final", false, "the input is complete, so close its last day too")
+)
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		log.Fatal(err) // the next run continues from the stored positions
+	}
+	return v
+}
+
+func main() {
+	if flag.Parse(); flag.NArg() > 0 {
+		log.Fatal("give the flights on standard input: windows [flags] < flights.csv")
+	}
+	ctx := context.Background()
+	client := must(keel.Open(ctx, strings.Split(*endpoints, ","), keel.WithCertsDir(*certsDir), keel.WithCallTimeout(time.Minute)))
+	space := client.Keyspace(*keyspace, keel.String.Type())
+	delay := must(keel.DeclareReducing(ctx, space, "delay", "sum", keel.Int64)) // a namespace per open day
+	ends := must(keel.DeclareEventTimers(ctx, space, "ends"))
+	days := must(keel.DeclareList(ctx, space.WithFeed(keel.Feed{}), "days", keel.String))
+	owner := must(must(keel.DeclareJob(ctx, space, "daily")).AcquireShare(ctx, *worker, *workers))
+	batch, start := owner.Batch(), must(owner.Offset("flights"))
+	// commit stores the flights so far, and closes the days that have ended by the watermark.
+	commit := func(watermark time.Time) {
+		for must(batch.Commit(ctx)); ; must(batch.Commit(ctx)) {
+			due := must(ends.Due(ctx, owner.KeyGroups(), watermark, 1000))
+			reads, sums := client.ReadBatch(), make([]*keel.Future[int64], len(due))
+			if batch = owner.Batch(); len(due) == 0 {
+				return
+			}
+			for i, t := range due {
+				sums[i] = delay.In(dayBefore(t.Time)).Queue(reads, t.Key)
+			}
+			must(0, reads.Do(ctx))
+			for i, t := range due {
+				row := fmt.Sprintf("%s,%d", dayBefore(t.Time), must(sums[i].Get()).Value)
+				batch.Add(ends.ConsumeOp(t), delay.In(dayBefore(t.Time)).ClearOp(t.Key), days.AddOp(t.Key, row))
+			}
+		}
+	}
+
+	in, today, offset := csv.NewReader(os.Stdin), time.Time{}, uint64(0)
+	read := flights(in)
+	for airport, day, minutes := read(); airport != ""; airport, day, minutes = read() {
+		if day.Before(today) {
+			log.Fatalf("flight %d is of an earlier day than the one before it; sort the input by date", offset+1)
+		} else if offset >= start && (day.After(today) || batch.Len() >= 2000) {
+			commit(day)
+		}
+		if end := day.AddDate(0, 0, 1); offset >= start && owner.Owns(airport) {
+			batch.Record("flights", offset, delay.In(dayBefore(end)).AddOp(airport, minutes), ends.SetOp(airport, end))
+		} else if offset >= start {
+			batch.Record("flights", offset)
+		}
+		today, offset = day, offset+1
+	}
+	if offset < start {
+		log.Fatalf("the job has read %d flights and the input has %d; for another input use another --keyspace", start, offset)
+	} else if *final {
+		today = today.AddDate(0, 0, 1)
+	}
+	commit(today)
+	must(0, errors.Join(owner.Flush(ctx), client.Close(ctx)))
+}
+
+func dayBefore(end time.Time) string { return end.AddDate(0, 0, -1).Format(time.DateOnly) }
+
+// flights returns a function that reads the next flight. At the end the airport is empty.
+func flights(in *csv.Reader) func() (airport string, day time.Time, minutes int64) {
+	header, _ := in.Read()
+	column := func(name string) int {
+		return slices.IndexFunc(header, func(h string) bool { return strings.EqualFold(strings.Trim(h, "\ufeff "), name) })
+	}
+	key, date, delay := column(*by), column("date"), column("delay")
+	if min(key, date, delay) < 0 {
+		log.Fatalf("the first line must name the columns date, delay and %q, in UTF-8 and separated by commas", *by)
+	}
+	return func() (string, time.Time, int64) {
+		row, err := in.Read()
+		if errors.Is(err, io.EOF) {
+			return "", time.Time{}, 0
+		}
+		airport := strings.TrimSpace(must(row, err)[key])
+		at, badDate := time.Parse("2006/01/02 15:04", strings.TrimSpace(row[date]))
+		minutes, badDelay := strconv.ParseInt(strings.TrimSpace(row[delay]), 10, 64)
+		if line, _ := in.FieldPos(0); airport == "" || cmp.Or(badDate, badDelay) != nil {
+			log.Fatalf("line %d needs an airport, a date like 2001/01/31 18:05 and a delay in whole minutes: %.200q", line, row)
+		}
+		return airport, at.Truncate(24 * time.Hour), minutes
+	}
+}
