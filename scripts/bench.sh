@@ -27,6 +27,9 @@
 #   tls      TLS with a per-keyspace role against plaintext
 #   import   keelctl import against batches, and its memory with IMPORT_ROWS (200000) and
 #            ten times as many
+#   jobs     ownership, the change feed and timers; JOBS_FLAGS are those of `ksbench jobs`
+#   quota    a job's writes beside one that sends ten times its quota
+#   python   the Python client against the Go client
 #   console  writes with and without an open web console
 #   ageing   each kind of state after a million changes against after 10,000
 #   size     filling 1 GB, and reading it against a small state
@@ -331,6 +334,30 @@ run_console() {
     ks console --endpoints "$endpoints" --http "http://127.0.0.1:$((http + 1))" --rounds "${ROUNDS:-17}"
 }
 
+run_jobs() {
+    cluster_is_up=""
+    fresh
+    part jobs "three nodes, $shards shards, 100-byte values"
+    # shellcheck disable=SC2086
+    ks jobs --endpoints "$endpoints" ${JOBS_FLAGS:-}
+    memory
+}
+
+run_quota() {
+    cluster_is_up=""
+    fresh
+    part quota "three nodes, $shards shards, single writes"
+    ks quota --endpoints "$endpoints" --quota "${QUOTA:-1000}" --duration "${seconds}s"
+}
+
+run_python() {
+    cluster_is_up=""
+    fresh
+    part python "three nodes, $shards shards, 100-byte values"
+    build/deps.sh python3-grpcio python3-protobuf
+    ks python --endpoints "$endpoints"
+}
+
 run_resume() {
     fresh
     part resume "the leader of most shards dies by SIGKILL, $rounds rounds; one writer for each shard"
@@ -375,7 +402,7 @@ run_checkpoints() {
 parts=("$@")
 [ "${#parts[@]}" -gt 0 ] || parts=(engine writes reads ttl ttldisk broadcast resume restart checkpoints)
 for p in "${parts[@]}"; do
-    case $p in engine | writes | reads | baseline | flights | shards | memory | tls | import | ttl | ttldisk | broadcast | console | resume | restart | checkpoints | checkpoint | modes | rollback | restore | catchup | rescale | ageing | size | states | pgo) ;; *) usage "$p" ;; esac
+    case $p in engine | writes | reads | baseline | flights | shards | memory | tls | import | ttl | ttldisk | broadcast | console | jobs | quota | python | resume | restart | checkpoints | checkpoint | modes | rollback | restore | catchup | rescale | ageing | size | states | pgo) ;; *) usage "$p" ;; esac
 done
 
 needs_nodes=""

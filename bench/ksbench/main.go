@@ -21,7 +21,7 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	root := &cobra.Command{Use: "ksbench", Short: "Measure a cluster", SilenceUsage: true}
-	root.AddCommand(loadCommand(), fillCommand(), resumeCommand(), restartCommand(), checkpointsCommand(), ttlCommand(), consoleCommand(), broadcastCommand(), quotaCommand(), pythonCommand(), reportCommand())
+	root.AddCommand(loadCommand(), fillCommand(), resumeCommand(), restartCommand(), checkpointsCommand(), ttlCommand(), consoleCommand(), broadcastCommand(), jobsCommand(), quotaCommand(), pythonCommand(), reportCommand())
 	if err := root.ExecuteContext(ctx); err != nil {
 		os.Exit(1)
 	}
