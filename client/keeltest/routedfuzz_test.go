@@ -24,6 +24,12 @@ func FuzzRoutedRequests(f *testing.F) {
 	if _, err := keel.DeclareValue(f.Context(), s.Client().Keyspace("k", keel.String.Type()), "v", keel.Bytes); err != nil {
 		f.Fatal(err)
 	}
+	k := s.Client().Keyspace("k", keel.String.Type())
+	if err := errors.Join(errOf(keel.DeclareJob(f.Context(), k, "job")), errOf(keel.DeclareEventTimers(f.Context(), k, "timers")),
+		errOf(keel.DeclareMap(f.Context(), k.WithFeed(keel.Feed{}), "map", keel.Bytes, keel.Bytes))); err != nil {
+		f.Fatal(err)
+	}
+	groups := &pb.Range{Lo: 1, Hi: 100}
 	conn, err := grpc.NewClient(s.Endpoint(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		f.Fatal(err)
@@ -33,6 +39,14 @@ func FuzzRoutedRequests(f *testing.F) {
 		&pb.WriteRequest{Mutations: []*pb.Mutation{{State: 1, Op: pb.MutationOp_MUTATION_OP_VALUE_PUT, Key: []byte("a")}}},
 		&pb.WriteRequest{Mutations: []*pb.Mutation{{State: 1, Op: pb.MutationOp_MUTATION_OP_WATERMARK}}},
 		&pb.ReadRequest{Queries: []*pb.Query{{State: 1, Kind: pb.QueryKind_QUERY_KIND_GET}, {State: 1, Kind: pb.QueryKind_QUERY_KIND_PAGE}}},
+		&pb.WriteRequest{Ownership: &pb.Ownership{Job: 2, Worker: 1, Token: 1}, Mutations: []*pb.Mutation{{State: 2, Op: pb.MutationOp_MUTATION_OP_ACQUIRE, KeyGroup: new(uint32(81))}}},
+		&pb.WriteRequest{Ownership: &pb.Ownership{Job: 2, Worker: 1, Token: 1, Step: 1, Positions: [][]byte{{1}}}, Mutations: []*pb.Mutation{
+			{State: 3, Op: pb.MutationOp_MUTATION_OP_TIMER_SET, Key: []byte("a"), TimeMs: new(uint64(1))},
+			{State: 4, Op: pb.MutationOp_MUTATION_OP_MAP_REMOVE_RANGE, Key: []byte("a"), KeyRange: &pb.KeyRange{Prefix: []byte{0xFF}, Upper: []byte{1}}}}},
+		&pb.ReadRequest{Queries: []*pb.Query{{State: 2, Kind: pb.QueryKind_QUERY_KIND_OWNERS, KeyGroups: groups},
+			{State: 3, Kind: pb.QueryKind_QUERY_KIND_DUE_TIMERS, KeyGroups: groups, WatermarkMs: new(uint64(1))},
+			{State: 4, Kind: pb.QueryKind_QUERY_KIND_CHANGES, KeyGroups: groups, FeedStart: pb.FeedStart_FEED_START_OLDEST, FeedPosition: &pb.FeedPosition{Feed: 5}},
+			{State: 4, Kind: pb.QueryKind_QUERY_KIND_RANGE, Reverse: true, KeyRange: &pb.KeyRange{Lower: []byte{1}}, Cursor: []byte{1, 'M', 2}}}},
 	} {
 		data, err := proto.Marshal(seed)
 		if err != nil {
