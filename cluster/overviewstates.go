@@ -11,6 +11,7 @@ import (
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/console"
+	"github.com/keelstate/keelstate/internal/state/feed"
 	"github.com/keelstate/keelstate/internal/state/nonkeyed"
 )
 
@@ -43,10 +44,14 @@ func (n *Node) overviewStates(ctx context.Context, v *meta.View, st *ClusterStat
 		c.nonKeyed, _ = nonkeyed.States(v, "") // refused while the cluster cannot have any
 	}
 	for _, d := range states {
-		out = append(out, console.State{Keyspace: d.Keyspace, Name: d.Name, Kind: d.Kind, Function: d.Function,
-			TTLMs: d.TTL.Ms, EventTime: d.TTL.EventTime, Usage: c.keyed[d.ID]})
+		s := console.State{Keyspace: d.Keyspace, Name: d.Name, Kind: d.Kind, Function: d.Function,
+			TTLMs: d.TTL.Ms, EventTime: d.TTL.EventTime, Usage: c.keyed[d.ID]}
+		if source := v.StateByID(feed.Source(d.Function)); d.Kind == feed.Kind && source != nil {
+			s.Name, s.Function = source.Name, "" // its higher id keeps it below the source
+		}
+		out = append(out, s)
 	}
-	slices.SortFunc(out, func(a, b console.State) int {
+	slices.SortStableFunc(out, func(a, b console.State) int {
 		return cmp.Or(cmp.Compare(a.Keyspace, b.Keyspace), cmp.Compare(a.Name, b.Name))
 	})
 	for _, s := range c.nonKeyed {

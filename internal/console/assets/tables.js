@@ -4,7 +4,7 @@ import { badge, bar, byId, el, show, table } from "./dom.js";
 import { NONE, bytes, count, duration, time } from "./format.js";
 
 /** Clearer names for some kinds of states. @type {Record<string, string>} */
-const STATE_KINDS = { split: "operator list (split)", union: "operator list (union)" };
+const STATE_KINDS = { split: "operator list (split)", union: "operator list (union)", feed: "change feed" };
 
 /** @param {Overview} overview */
 export function showStates({ states = [], groups = [] }) {
