@@ -16,8 +16,8 @@ import (
 )
 
 type exportFlags struct {
-	file, format        string
-	overwrite, verbatim bool
+	file, format                string
+	overwrite, verbatim, noJobs bool
 }
 
 func (a *app) exportCommand() *cobra.Command {
@@ -31,7 +31,8 @@ versions, the age of entries under a TTL, watermarks or acceleration switches,
 and a join cannot continue from it. CSV is a table of one keyed state.
 Branched states are left out, with a note.
 
-An export is not a snapshot: stop the writers, or use a savepoint.`,
+An export is not a snapshot: stop the writers, or use a savepoint. It fails if
+a job's positions move meanwhile, unless --no-jobs leaves jobs out.`,
 		Example: `  keelctl export shop --file shop.jsonl.gz
   keelctl export shop balance --format csv > balance.csv`,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -50,7 +51,7 @@ An export is not a snapshot: stop the writers, or use a savepoint.`,
 			if err != nil {
 				return err
 			}
-			ex, names := &bulk.Exporter{Source: source, Patience: patience}, append(args, "", "")
+			ex, names := &bulk.Exporter{Source: source, Patience: patience, NoJobs: o.noJobs}, append(args, "", "")
 			if err := ex.Select(start, names[0], names[1]); err != nil {
 				return err
 			}
@@ -64,6 +65,7 @@ An export is not a snapshot: stop the writers, or use a savepoint.`,
 	f.StringVar(&o.file, "file", "-", "file to write, compressed if it ends in .gz; - for stdout")
 	f.StringVar(&o.format, "format", "", "jsonl or csv (default: by the file's name, else jsonl)")
 	f.BoolVar(&o.overwrite, "overwrite", false, "replace an existing file")
+	f.BoolVar(&o.noJobs, "no-jobs", false, "leave jobs and their positions out, so that their workers may keep running")
 	f.BoolVar(&o.verbatim, "verbatim", false, "CSV for programs: do not escape formulas and control characters")
 	return c
 }

@@ -190,6 +190,22 @@ func (r *Reader) Each(ctx context.Context, id engine.FamilyID, accumulators bool
 	return nil
 }
 
+// Owners returns what a job has stored for its key groups, in order.
+func (r *Reader) Owners(ctx context.Context, id engine.FamilyID) (owners []state.GroupOwner, _ error) {
+	for _, p := range r.parts {
+		d := p.view.Declaration(id)
+		for rest := p.Range; d != nil && !rest.Empty(); {
+			q := state.Query{State: id, Kind: state.QueryOwners, Group: rest.Lo, Groups: &state.GroupQuery{Groups: rest, At: state.Instant{Range: p.Range}}}
+			a, err := p.view.Layout().Read(p.view.Engine(), d, &q)
+			if err = cmp.Or(err, ctx.Err()); err != nil {
+				return nil, fmt.Errorf("shard %s: %w", p.view.Group, err)
+			}
+			owners, rest.Lo = append(owners, a.Groups.Owners...), a.Groups.Groups.Hi
+		}
+	}
+	return owners, nil
+}
+
 func (r *Reader) unexpired(v *raftfsm.ReadView, d *state.Declaration) engine.Reader {
 	if !d.TTL.Used() {
 		return v.Engine()

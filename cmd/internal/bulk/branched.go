@@ -32,5 +32,8 @@ func (ex *Exporter) Notes() (notes []string) {
 	for _, name := range ex.Omitted {
 		notes = append(notes, fmt.Sprintf("%s is left out, because a branched state cannot be exported; %s", name, branchedRemedy))
 	}
+	if len(ex.jobs) > 0 && len(ex.keyed) == 0 {
+		notes = append(notes, "the export has a job's positions without the states that they describe; import it only after those")
+	}
 	return notes
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	keel "github.com/keelstate/keelstate/client"
+	"github.com/keelstate/keelstate/internal/state/ttl"
 	"github.com/keelstate/keelstate/keygroup"
 )
 
@@ -114,6 +115,18 @@ func (c Columns) keys(r row, d *keel.Declaration, hasNamespace bool) (it keel.Ra
 		it.Namespace = keel.NamespaceOf(name)
 	}
 	return it, err
+}
+
+// value reads an item's value. That of a timer is its time.
+func (c Columns) value(r row, d *keel.Declaration) ([]byte, error) {
+	b, err := encode(r, c.Value, d.ValueType, maxValueBytes)
+	if err != nil || !isTimers(d.Kind) {
+		return b, err
+	}
+	if ms, err := keel.Int64.Decode(b); err != nil || ms < 0 || ms > ttl.MaxEventTimeMs {
+		return nil, fmt.Errorf("%q: give a timer's time as an int64 of milliseconds, from 1970 to the year 9999", c.Value[0])
+	}
+	return b, nil
 }
 
 // records returns the next item of one state and its line, or io.EOF.

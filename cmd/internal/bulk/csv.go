@@ -96,7 +96,7 @@ func (r *csvRow) item(d *keel.Declaration, c Columns, nulls bool) (it keel.RawIt
 		}
 	}
 	if !it.Null {
-		it.Value, err = encode(r, c.Value, d.ValueType, maxValueBytes)
+		it.Value, err = c.value(r, d)
 	}
 	return it, err
 }

@@ -24,11 +24,14 @@ type Exporter struct {
 	Lacks string
 	// Omitted names the branched states that Select has left out. An import repeats them.
 	Omitted []string
+	// NoJobs makes Select leave jobs out.
+	NoJobs bool
 	// Patience bounds the wait for each record; 0 is no limit.
 	Patience time.Duration
 	// Exported counts records. Done of Total key groups are written, over all states.
 	Exported, Done, Total atomic.Int64
 
+	jobs      []keel.Declaration
 	keyed     []keel.Declaration
 	nonKeyed  []keel.NonKeyedState
 	keyGroups int
@@ -51,20 +54,29 @@ func (ex *Exporter) Select(ctx context.Context, keyspace, name string) (err erro
 		return keyspace != "" && keyspaceOf(s.Name) != keyspace || name != "" && s.Name != keyspace+"."+name
 	})
 	ex.omitBranched()
-	if keyspace != "" && len(ex.keyed)+len(ex.nonKeyed) == 0 {
+	ex.setJobsAside()
+	if keyspace != "" && len(ex.jobs)+len(ex.keyed)+len(ex.nonKeyed) == 0 {
 		if len(ex.Omitted) > 0 {
 			return refuseBranched(ex.Omitted[0])
 		}
 		return keel.NewError(keel.ErrUndeclared, keel.OutcomeNotApplied, keyspace+"/"+cmp.Or(name, "*"), "there is nothing to export; see keelctl state list")
 	}
 	ex.keyGroups, err = ex.Source.KeyGroups(ctx)
-	ex.Total.Store(int64(ex.keyGroups * len(ex.keyed)))
+	ex.Total.Store(int64(ex.keyGroups * (len(ex.jobs) + len(ex.keyed))))
 	return err
 }
 
 // JSONLines writes the states with their declarations.
 func (ex *Exporter) JSONLines(ctx context.Context) error {
-	if err := ex.heading(heading{Keelstate: "export", Version: formatVersion, Lacks: ex.Lacks, Omits: strings.Join(ex.Omitted, ", ")}); err != nil {
+	version := formatVersion
+	if len(ex.jobs) > 0 || slices.ContainsFunc(ex.keyed, needsJobsVersion) {
+		version = jobsVersion
+	}
+	if err := ex.heading(heading{Keelstate: "export", Version: version, Lacks: ex.Lacks, Omits: strings.Join(ex.Omitted, ", ")}); err != nil {
+		return err
+	}
+	positions, err := ex.writeJobs(ctx)
+	if err != nil {
 		return err
 	}
 	for _, d := range ex.keyed {
@@ -84,11 +96,17 @@ func (ex *Exporter) JSONLines(ctx context.Context) error {
 			return fmt.Errorf("exporting %s: %w", s.Name, err)
 		}
 	}
+	if err := ex.checkJobsRested(ctx, positions); err != nil {
+		return err
+	}
 	return ex.heading(heading{End: true})
 }
 
 // CSV writes one keyed state as a table, and returns the number of escaped cells.
 func (ex *Exporter) CSV(ctx context.Context, verbatim bool) (escaped int64, err error) {
+	if len(ex.jobs) > 0 {
+		return 0, refuseJob(ex.jobs[0].Keyspace + "/" + ex.jobs[0].Name)
+	}
 	if len(ex.keyed) != 1 {
 		return 0, invalid("--format", "CSV holds one keyed state; use jsonl")
 	}

@@ -10,9 +10,14 @@ import (
 	keel "github.com/keelstate/keelstate/client"
 )
 
-const formatVersion = 1
+// An export has the lowest version that can hold it, so that older builds read what they can.
+const (
+	formatVersion = 1
+	// jobsVersion adds jobs, timers and change feeds.
+	jobsVersion = 2
+)
 
-var headingFields = []string{"state", "broadcast", "operatorList", "end"}
+var headingFields = []string{"state", "broadcast", "operatorList", "job", "end"}
 
 // heading is a line of an export that is not a record.
 type heading struct {
@@ -23,6 +28,7 @@ type heading struct {
 	State        *stateHeading     `json:"state,omitempty"`
 	Broadcast    *broadcastHeading `json:"broadcast,omitempty"`
 	OperatorList *operatorList     `json:"operatorList,omitempty"`
+	Job          *jobHeading       `json:"job,omitempty"`
 	End          bool              `json:"end,omitempty"`
 }
 
@@ -36,7 +42,32 @@ type stateHeading struct {
 	Function    string          `json:"function,omitempty"`
 	TTL         *ttlHeading     `json:"ttl,omitempty"`
 	Schema      json.RawMessage `json:"schema,omitempty"`
+	Feed        *feedHeading    `json:"feed,omitempty"`
 }
+
+// feedHeading is the retention of a change feed.
+type feedHeading struct {
+	MaxAge   time.Duration `json:"maxAgeNs,string"`
+	MaxBytes uint64        `json:"maxBytes"`
+}
+
+func feedHeadingOf(f *keel.Feed) *feedHeading {
+	if f == nil {
+		return nil
+	}
+	return &feedHeading{f.MaxAge, f.MaxBytes}
+}
+
+func (f *feedHeading) feed() *keel.Feed {
+	if f == nil {
+		return nil
+	}
+	return &keel.Feed{MaxAge: f.MaxAge, MaxBytes: f.MaxBytes}
+}
+
+func isTimers(k keel.Kind) bool { return k == keel.KindEventTimers || k == keel.KindProcessingTimers }
+
+func needsJobsVersion(d keel.Declaration) bool { return d.Feed != nil || isTimers(d.Kind) }
 
 // ttlHeading converts to keel.TTL, so a new option does not compile until it is here.
 type ttlHeading struct {
@@ -53,12 +84,12 @@ type ttlHeading struct {
 }
 
 func headingOf(d keel.Declaration) *stateHeading {
-	return &stateHeading{d.Keyspace, d.Name, d.Kind, d.KeyType, d.UserKeyType, d.ValueType, d.Function, (*ttlHeading)(d.TTL), json.RawMessage(d.Schema)}
+	return &stateHeading{d.Keyspace, d.Name, d.Kind, d.KeyType, d.UserKeyType, d.ValueType, d.Function, (*ttlHeading)(d.TTL), json.RawMessage(d.Schema), feedHeadingOf(d.Feed)}
 }
 
 func (s *stateHeading) declaration() keel.Declaration {
 	return keel.Declaration{Keyspace: s.Keyspace, Name: s.Name, Kind: s.Kind, KeyType: s.KeyType, UserKeyType: s.UserKeyType,
-		ValueType: s.ValueType, Function: s.Function, TTL: (*keel.TTL)(s.TTL), Schema: string(s.Schema)}
+		ValueType: s.ValueType, Function: s.Function, TTL: (*keel.TTL)(s.TTL), Schema: string(s.Schema), Feed: s.Feed.feed()}
 }
 
 // readVersion reads the first line of an export.
@@ -70,8 +101,9 @@ func (r *jsonReader) readVersion(note func(string)) error {
 	if kind, _ := r.fields.get("keelstate"); kind != `"export"` {
 		return invalid("FILE", "it is not a JSON Lines file of keelctl export; name the state to load it into: keelctl import FILE KEYSPACE NAME")
 	}
-	if version, _ := r.fields.get("version"); version != fmt.Sprint(formatVersion) {
-		return r.refuse(fmt.Errorf("this keelctl reads format version %d only; use the release that wrote the file", formatVersion))
+	version, _ := r.fields.get("version")
+	if r.hasJobs = version == fmt.Sprint(jobsVersion); !r.hasJobs && version != fmt.Sprint(formatVersion) {
+		return r.refuse(fmt.Errorf("this keelctl reads format versions %d and %d only; use the release that wrote the file", formatVersion, jobsVersion))
 	}
 	if lacks, _ := r.fields.get("lacks"); lacks != "" {
 		note(fmt.Sprintf("the export is partial: it lacks key groups %.500q", strings.Trim(lacks, `"`)))
@@ -90,7 +122,9 @@ func (r *jsonReader) heading() (h heading, err error) {
 	case err != nil:
 		return h, r.refuse(fmt.Errorf("not a valid declaration: %w", err))
 	case len(r.fields) != 1:
-	case h.End, h.OperatorList != nil && h.OperatorList.ValueType.IsValid() && len(h.OperatorList.Subtasks) > 0,
+	case !r.hasJobs && (h.Job != nil || h.State != nil && needsJobsVersion(h.State.declaration())):
+		return h, r.refuse(fmt.Errorf("jobs, timers and change feeds need version %d in the first line", jobsVersion))
+	case h.End, h.Job != nil && h.Job.valid(), h.OperatorList != nil && h.OperatorList.ValueType.IsValid() && len(h.OperatorList.Subtasks) > 0,
 		h.State != nil && h.State.KeyType.IsKey() && h.State.ValueType.IsValid(),
 		h.Broadcast != nil && h.Broadcast.KeyType.IsValid() && h.Broadcast.ValueType.IsValid():
 		return h, nil

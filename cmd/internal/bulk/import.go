@@ -94,6 +94,9 @@ func (im *Importer) keyed(ctx context.Context, d keel.Declaration, open func(kee
 	if d.TTL != nil {
 		im.Note(fmt.Sprintf("%s/%s has a TTL of %v, which starts again for the imported records", d.Keyspace, d.Name, d.TTL.Duration))
 	}
+	if d.Feed != nil {
+		im.Note(fmt.Sprintf("%s/%s has a change feed, in which the imported records appear as changes", d.Keyspace, d.Name))
+	}
 	return im.load(ctx, d, next)
 }
 
@@ -108,6 +111,8 @@ func (im *Importer) find(ctx context.Context, d keel.Declaration) (keel.Declarat
 	switch undeclared := errors.Is(err, keel.ErrUndeclared); {
 	case d.Kind == keel.KindBranched || old.Kind == keel.KindBranched:
 		return d, refuseBranched(d.Keyspace + "/" + d.Name)
+	case d.Kind == keel.KindJob || old.Kind == keel.KindJob:
+		return d, refuseJob(d.Keyspace + "/" + d.Name)
 	case undeclared && d.Kind != "":
 		return d, nil
 	case undeclared:
@@ -120,7 +125,10 @@ func (im *Importer) find(ctx context.Context, d keel.Declaration) (keel.Declarat
 	case d.TTL != nil && (old.TTL == nil || *old.TTL != *d.TTL):
 		im.Note(fmt.Sprintf("%s/%s exists, so the TTL in the file is not applied", d.Keyspace, d.Name))
 	}
-	if d.ID, d.TTL = 0, nil; im.DryRun {
+	if d.Feed != nil && (old.Feed == nil || *feedHeadingOf(old.Feed) != *feedHeadingOf(d.Feed)) {
+		im.Note(fmt.Sprintf("%s/%s exists, so the change feed in the file is not applied; keelctl state declare --feed sets one", d.Keyspace, d.Name))
+	}
+	if d.ID, d.TTL, d.Feed = 0, nil, nil; im.DryRun {
 		d.ID = old.ID
 	}
 	return d, nil
@@ -134,6 +142,7 @@ func (im *Importer) Export(ctx context.Context, in io.Reader, into string) error
 	}
 	im.needsEmpty = !im.Append
 	names := &renamer{into: into, seen: map[string]bool{}}
+	var jobs []*pendingJob
 	for err = r.readVersion(im.Note); err == nil; {
 		var h heading
 		if h, err = r.heading(); err != nil {
@@ -141,6 +150,12 @@ func (im *Importer) Export(ctx context.Context, in io.Reader, into string) error
 		}
 		switch err = r.refuse(names.rename(h)); {
 		case err != nil:
+		case h.Job != nil && len(names.seen) > len(jobs)+1:
+			return r.line.Refuse("the job follows a state; put jobs first")
+		case h.Job != nil:
+			var job *pendingJob
+			job, err = im.readJob(ctx, r, h.Job)
+			jobs = append(jobs, job)
 		case h.State != nil:
 			if s := h.State; s.UserKeyType == keel.Bytes.Type() && s.ValueType == s.UserKeyType {
 				im.Note(fmt.Sprintf("if %s/%s holds a join, do not continue it from this copy; restore a savepoint instead", s.Keyspace, s.Name))
@@ -156,7 +171,7 @@ func (im *Importer) Export(ctx context.Context, in io.Reader, into string) error
 		default:
 			line, err := r.lines.Next()
 			if errors.Is(err, io.EOF) {
-				return nil
+				return im.writeJobs(ctx, jobs)
 			}
 			return cmp.Or[error](err, line.Refuse("it follows the end of the export; import each export by itself"))
 		}
@@ -176,6 +191,8 @@ func (n *renamer) rename(h heading) error {
 	switch {
 	case h.State != nil:
 		name, keyspace, id = &h.State.Keyspace, h.State.Keyspace, "state "+h.State.Keyspace+"/"+h.State.Name
+	case h.Job != nil:
+		name, keyspace, id = &h.Job.Keyspace, h.Job.Keyspace, "state "+h.Job.String()
 	case h.Broadcast != nil:
 		name, keyspace, id = &h.Broadcast.Name, keyspaceOf(h.Broadcast.Name), "broadcast state "+h.Broadcast.Name
 	case h.OperatorList != nil:

@@ -73,8 +73,10 @@ func (im *Importer) Run(ctx context.Context, load func() error) error {
 	err = load()
 	asking, cancel = step(ctx, im.Patience)
 	defer cancel()
-	return began.Check(asking, err, "the cluster was rolled back or recovered during the import, so imported records may be gone; repeat the command")
+	return began.Check(asking, err, importRolledBack)
 }
+
+const importRolledBack = "the cluster was rolled back or recovered during the import, so imported records may be gone; repeat the command"
 
 // pinned is a running cluster, of which it returns only what one incarnation holds.
 type pinned struct {
@@ -108,6 +110,11 @@ func (p pinned) Each(ctx context.Context, d keel.Declaration, f func(keel.RawIte
 		return err
 	}
 	return p.check(ctx, err)
+}
+
+func (p pinned) Owners(ctx context.Context, d keel.Declaration) ([]keel.GroupOwner, error) {
+	owners, err := p.live.Owners(ctx, d)
+	return owners, p.check(ctx, err)
 }
 
 func (p pinned) NonKeyedStates(ctx context.Context) ([]keel.NonKeyedState, error) {

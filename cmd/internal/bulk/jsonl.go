@@ -23,8 +23,10 @@ var itemFields = []string{"key", "namespace", "userKey", "value", "valueText", "
 type jsonReader struct {
 	lines  csvio.Lines
 	export bool
-	line   csvio.Record
-	fields object
+	// hasJobs says that the export is of jobsVersion.
+	hasJobs bool
+	line    csvio.Record
+	fields  object
 }
 
 func newJSONReader(in io.Reader, export bool, enc encoding.Encoding) (*jsonReader, error) {
@@ -45,6 +47,10 @@ func (r *jsonReader) advance() error {
 	}
 	r.line = line
 	return r.refuse(r.fields.parse(line.Text))
+}
+
+func (r *jsonReader) atHeading() bool {
+	return len(r.fields) == 1 && slices.Contains(headingFields, r.fields[0].name)
 }
 
 func (r *jsonReader) refuse(err error) error {
@@ -80,7 +86,7 @@ func (r *jsonReader) records(d keel.Declaration, c Columns) (records, error) {
 		if err := r.advance(); err != nil {
 			return it, 0, err
 		}
-		if r.export && len(r.fields) == 1 && slices.Contains(headingFields, r.fields[0].name) {
+		if r.export && r.atHeading() {
 			return it, 0, io.EOF
 		}
 		if it, err = r.item(&d, c); err != nil && r.fields.has("keelstate") {
@@ -115,7 +121,7 @@ func (r *jsonReader) item(d *keel.Declaration, c Columns) (it keel.RawItem, err 
 	case d.Kind == keel.KindMap && (special == member{"null", "true"} || value == "null" && len(c.Value) == 1 && d.ValueType != keygroup.JSON):
 		it.Null = true
 	default:
-		it.Value, err = encode(r, c.Value, d.ValueType, maxValueBytes)
+		it.Value, err = c.value(r, d)
 	}
 	return it, err
 }

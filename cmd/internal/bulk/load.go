@@ -164,7 +164,7 @@ func (l *loader) read(next records, unmatched markers, send func(chunk) error) e
 // refuseDoubling stops a new import of an export from adding to what a state holds.
 func (l *loader) refuseDoubling(ctx context.Context) error {
 	d := l.decl
-	if !l.needsEmpty || len(l.stored) > 0 || d.ID == 0 || d.Kind == keel.KindValue || d.Kind == keel.KindMap {
+	if !l.needsEmpty || len(l.stored) > 0 || d.ID == 0 || d.Kind == keel.KindValue || d.Kind == keel.KindMap || isTimers(d.Kind) {
 		return nil
 	}
 	ctx, cancel := step(ctx, l.Patience)

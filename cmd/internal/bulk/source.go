@@ -13,6 +13,8 @@ type Source interface {
 	States(ctx context.Context, keyspace string) ([]keel.Declaration, error)
 	// Each is keel.RawState.Each.
 	Each(ctx context.Context, d keel.Declaration, f func(keel.RawItem) error) error
+	// Owners is keel.Job.Owners for all key groups.
+	Owners(ctx context.Context, d keel.Declaration) ([]keel.GroupOwner, error)
 	NonKeyedStates(ctx context.Context) ([]keel.NonKeyedState, error)
 	// Entries returns a broadcast state.
 	Entries(ctx context.Context, s keel.NonKeyedState) ([]keel.Entry[[]byte, []byte], error)
@@ -31,6 +33,14 @@ func (c live) KeyGroups(ctx context.Context) (int, error) {
 
 func (c live) Each(ctx context.Context, d keel.Declaration, f func(keel.RawItem) error) error {
 	return c.Raw(d).Each(ctx, f)
+}
+
+func (c live) Owners(ctx context.Context, d keel.Declaration) ([]keel.GroupOwner, error) {
+	job, err := keel.OpenJob(ctx, c.Keyspace(d.Keyspace, d.KeyType), d.Name)
+	if err != nil {
+		return nil, err
+	}
+	return job.Owners(ctx, keel.KeyGroups{})
 }
 
 func (c live) NonKeyedStates(ctx context.Context) ([]keel.NonKeyedState, error) {

@@ -15,6 +15,7 @@ import (
 	"github.com/keelstate/keelstate/cluster"
 	"github.com/keelstate/keelstate/cmd/internal/bulk"
 	"github.com/keelstate/keelstate/engine"
+	"github.com/keelstate/keelstate/internal/state/feed"
 	"github.com/keelstate/keelstate/internal/state/nonkeyed"
 	"github.com/keelstate/keelstate/internal/state/ttl"
 )
@@ -30,7 +31,7 @@ func (s source) States(_ context.Context, keyspace string) (out []keel.Declarati
 	for _, d := range s.r.States {
 		if keyspace == "" || d.Keyspace == keyspace {
 			out = append(out, keel.Declaration{ID: uint32(d.ID), Keyspace: d.Keyspace, Name: d.Name, Kind: keel.Kind(d.Kind.String()), KeyType: d.KeyType,
-				UserKeyType: d.UserKeyType, ValueType: d.ValueType, Function: d.Function, TTL: clientTTL(d.TTL), Schema: d.Schema})
+				UserKeyType: d.UserKeyType, ValueType: d.ValueType, Function: d.Function, TTL: clientTTL(d.TTL), Schema: d.Schema, Feed: clientFeed(d.Feed)})
 		}
 	}
 	return out, nil
@@ -44,6 +45,22 @@ func clientTTL(c ttl.Config) *keel.TTL {
 	return &keel.TTL{Duration: duration(c.Ms), RefreshOnRead: c.RefreshOnRead, ReturnExpired: c.ReturnExpired, EventTime: c.EventTime, Idle: duration(c.IdleMs),
 		NoReadCleanup: c.NoReadCleanup, NoSnapshotCleanup: c.NoSnapshotCleanup, NoCompactionCleanup: c.NoCompactionCleanup,
 		IncrementalCleanup: int(c.Incremental), CompactionPeriod: duration(c.PeriodMs)}
+}
+
+func clientFeed(f feed.Settings) *keel.Feed {
+	if !f.On() {
+		return nil
+	}
+	return &keel.Feed{MaxAge: time.Duration(f.RetentionMs) * time.Millisecond, MaxBytes: f.RetentionBytes, ID: f.ID}
+}
+
+// Owners gives only the positions, which is all that an export keeps.
+func (s source) Owners(ctx context.Context, d keel.Declaration) (out []keel.GroupOwner, _ error) {
+	owners, err := s.r.Owners(ctx, engine.FamilyID(d.ID))
+	for _, o := range owners {
+		out = append(out, keel.GroupOwner{Group: uint32(o.Group), Position: o.Position})
+	}
+	return out, err
 }
 
 func (s source) Each(ctx context.Context, d keel.Declaration, f func(keel.RawItem) error) error {
