@@ -15,7 +15,7 @@ const (
 	writtenColumns     = "shard sequence token"
 	valueColumns       = "value null version token"
 	keyColumns         = "key namespace group shard"
-	stateColumns       = "id keyspace name stateKind keyType userKeyType valueType function codecVersion ttl " + ttlOptionColumns + " schema"
+	stateColumns       = "id keyspace name stateKind keyType userKeyType valueType function codecVersion ttl " + ttlOptionColumns + " schema " + feedColumns
 )
 
 // columns are the keys of what each command prints, by its path without the
@@ -50,7 +50,7 @@ var columns = map[string]string{
 	"node memory":         "node shard pool state bytes limitBytes percent error",
 	"state explain":       explainColumns,
 	"state set":           "keyspace name cache memtable filter merge compression",
-	"state drop":          "keyspace name id stateKind shards keys more",
+	"state drop":          "keyspace name id stateKind shards keys more feed",
 	"value get":           valueColumns,
 	"value set":           writtenColumns,
 	"value cas":           writtenColumns,
@@ -91,6 +91,17 @@ var columns = map[string]string{
 	"certs node":   certificateColumns,
 	"certs client": certificateColumns,
 	"certs revoke": "revoked file",
+
+	"watch":            changeColumns,
+	"job show":         "lo hi owner token fenced offsets position committed acquired",
+	"job fence":        "keyspace name lo hi token",
+	"timer set":        writtenColumns,
+	"timer delete":     writtenColumns,
+	"timer list":       timerColumns,
+	"timer due":        timerColumns,
+	"list drop-first":  writtenColumns,
+	"list keep-last":   writtenColumns,
+	"map remove-range": writtenColumns,
 
 	"mark list":    markColumns,
 	"mark release": markColumns,

@@ -15,7 +15,7 @@ const consistencyLevels = "linearizable, follower, stale=DURATION or token=TOKEN
 // addConsistency gives the commands that read keyed state their --consistency flag.
 func addConsistency(root *cobra.Command) {
 	for _, path := range []string{"value get", "list get", "map get", "map contains", "map entries", "map keys", "map values", "map is-empty",
-		"reducing get", "aggregating get", "keys", "scan"} {
+		"reducing get", "aggregating get", "keys", "scan", "timer list", "job show"} {
 		c, _, err := root.Find(strings.Fields(path))
 		if err != nil {
 			panic(err) // a mistake in the list above

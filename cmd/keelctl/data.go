@@ -131,6 +131,7 @@ func (t *target) openList(ctx context.Context) (*keel.List[any], error) {
 
 func (a *app) listCommand() *cobra.Command {
 	kinds := []keel.Kind{keel.KindList}
+	var ends endFlags
 	change := func(use, short, example string, min, max int, do func(context.Context, *target, *keel.List[any], []any) (keel.Token, error)) *cobra.Command {
 		return a.dataCommand(verb{use: use, short: short, example: example, kinds: kinds, min: min, max: max,
 			run: func(ctx context.Context, t *target, args []string) error {
@@ -146,15 +147,15 @@ func (a *app) listCommand() *cobra.Command {
 			}})
 	}
 	return group("list", "Read and write List states",
-		a.dataCommand(verb{use: "get KEYSPACE NAME --key K", short: "Print the elements in order", kinds: kinds,
-			example: "  keelctl list get flights late --key ATL\n  keelctl list get flights late --key ATL -o jsonl",
+		a.dataCommand(verb{use: "get KEYSPACE NAME --key K", short: "Print the elements in order", kinds: kinds, flags: ends.add,
+			example: "  keelctl list get flights late --key ATL\n  keelctl list get flights late --key ATL --last 10 -o jsonl",
 			run: func(ctx context.Context, t *target, _ []string) error {
 				l, err := t.openList(ctx)
 				if err != nil {
 					return err
 				}
 				out := t.valueList("Element", "value")
-				for v, err := range l.All(ctx, t.key) {
+				for v, err := range ends.elements(ctx, t, l) {
 					if err != nil {
 						return err
 					}
@@ -176,6 +177,8 @@ func (a *app) listCommand() *cobra.Command {
 			func(ctx context.Context, t *target, l *keel.List[any], xs []any) (keel.Token, error) {
 				return l.Update(ctx, t.key, xs...)
 			}),
+		a.listTrim("drop-first", "Remove the first N elements", (*keel.List[any]).DropFirst),
+		a.listTrim("keep-last", "Remove all but the last N elements", (*keel.List[any]).KeepLast),
 		change("clear KEYSPACE NAME --key K", "Clear the list", "  keelctl list clear flights late --key ATL", 0, 0,
 			func(ctx context.Context, t *target, l *keel.List[any], _ []any) (keel.Token, error) {
 				return l.Clear(ctx, t.key)
@@ -251,6 +254,7 @@ func (a *app) mapCommand() *cobra.Command {
 			func(ctx context.Context, t *target, m *keel.Map[any, any], uk any, _ []string) error {
 				return t.written(m.Remove(ctx, t.key, uk))
 			}),
+		a.mapRemoveRange(),
 		a.mapVerb("contains KEYSPACE NAME --key K --user-key U", "Say whether an entry is present, even if it is null",
 			"  keelctl map contains flights routes --key ATL --user-key JFK", 0, 0, true, nil,
 			func(ctx context.Context, t *target, m *keel.Map[any, any], uk any, _ []string) error {
@@ -299,7 +303,8 @@ func (t *target) entries(args []string) ([]keel.Entry[any, any], error) {
 }
 
 func (a *app) mapWalk(name, short string, keys, values bool) *cobra.Command {
-	return a.mapVerb(name+" KEYSPACE NAME --key K", short, "  keelctl map "+name+" flights routes --key ATL -o jsonl", 0, 0, false, nil,
+	var within rangeFlags
+	return a.mapVerb(name+" KEYSPACE NAME --key K", short, "  keelctl map "+name+" flights routes --key ATL -o jsonl", 0, 0, false, within.addForReads,
 		func(ctx context.Context, t *target, m *keel.Map[any, any], _ any, _ []string) error {
 			var columns []string
 			if keys {
@@ -309,7 +314,7 @@ func (a *app) mapWalk(name, short string, keys, values bool) *cobra.Command {
 				columns = append(columns, "value")
 			}
 			out := t.valueList("Entry", columns...)
-			for e, err := range m.Entries(ctx, t.key) {
+			for e, err := range within.entries(ctx, t, m) {
 				if err != nil {
 					return err
 				}

@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"fmt"
+	"iter"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -74,25 +76,35 @@ func (a *app) planDrop(ctx context.Context, keyspace, name string) (*dropPlan, e
 	p := &dropPlan{decl: t.decl, shards: len(topo.GetShards())}
 	look, done := context.WithTimeout(ctx, a.asideFor())
 	defer done()
-	if t.decl.Kind == keel.KindBranched {
+	switch t.decl.Kind {
+	case keel.KindBranched:
 		p.countHolders(look, t.space)
+		return p, nil
+	case keel.KindJob:
+		p.countPositions(look, t.space)
+		return p, nil
+	case keel.KindEventTimers, keel.KindProcessingTimers:
+		if s, err := t.openTimers(look); err == nil {
+			countUpTo(p, s.Scan(look, t.scanOptions(planKeys+1)))
+		}
 		return p, nil
 	}
 	s, err := t.openAny(look)
 	if err != nil {
 		return p, nil // not counted, which is no reason to keep the state
 	}
-	for _, err := range s.ListKeys(look, t.scanOptions(planKeys+1)) {
-		if err != nil {
-			return p, nil // not counted, which is no reason to keep the state
-		}
-		if p.more = p.keys == planKeys; p.more {
-			break
-		}
-		p.keys++
-	}
-	p.counted = true
+	countUpTo(p, s.ListKeys(look, t.scanOptions(planKeys+1)))
 	return p, nil
+}
+
+// countPositions counts the key groups in which a job has a position, in place of keys.
+func (p *dropPlan) countPositions(ctx context.Context, space *keel.Keyspace) {
+	job, err := keel.OpenJob(ctx, space, p.decl.Name)
+	if err != nil {
+		return
+	}
+	owners, err := job.Owners(ctx, keel.KeyGroups{})
+	countUpTo(p, listed(slices.DeleteFunc(owners, func(o keel.GroupOwner) bool { return len(o.Position) == 0 }), err))
 }
 
 // countHolders counts the marks and branches of a branched state in place of keys.
@@ -101,7 +113,12 @@ func (p *dropPlan) countHolders(ctx context.Context, space *keel.Keyspace) {
 	if err != nil {
 		return
 	}
-	for _, err := range s.Holders(ctx) {
+	countUpTo(p, s.Holders(ctx))
+}
+
+// countUpTo counts to planKeys. After an error the plan is not counted.
+func countUpTo[T any](p *dropPlan, items iter.Seq2[T, error]) {
+	for _, err := range items {
 		if err != nil {
 			return
 		}
@@ -119,14 +136,24 @@ func (p *dropPlan) record() record {
 		keys, more = p.keys, p.more
 	}
 	return record{{Name: "keyspace", Value: p.decl.Keyspace}, {Name: "name", Value: p.decl.Name}, {Name: "id", Value: p.decl.ID},
-		{Name: "stateKind", Value: string(p.decl.Kind)}, {Name: "shards", Value: p.shards}, {Name: "keys", Value: keys}, {Name: "more", Value: more}}
+		{Name: "stateKind", Value: string(p.decl.Kind)}, {Name: "shards", Value: p.shards}, {Name: "keys", Value: keys}, {Name: "more", Value: more},
+		{Name: "feed", Value: p.decl.Feed != nil, Wide: p.decl.Feed == nil}}
 }
 
 // String is the plan in one line.
 func (p *dropPlan) String() string {
 	one, many, loss := "key", "keys", ""
-	if p.decl.Kind == keel.KindBranched {
+	switch p.decl.Kind {
+	case keel.KindBranched:
 		one, many, loss = "mark or branch", "marks and branches of partitions", "no job can restore from its marks afterwards, and "
+	case keel.KindJob:
+		one, many = "key group's position", "positions of key groups"
+		loss = "its workers can write no more, a new job of this name applies its source again from the start, and "
+	case keel.KindEventTimers, keel.KindProcessingTimers:
+		one, many, loss = "timer", "timers", "none of them fires, and "
+	}
+	if p.decl.Feed != nil {
+		loss = "its change feed is deleted with the changes that readers have not read, their cursors end, and "
 	}
 	holds := fmt.Sprintf("%d %s", p.keys, many)
 	switch {

@@ -106,7 +106,7 @@ func exitOf(e *keel.Error) int {
 		return exitUsage
 	case is(keel.ErrNotFound, keel.ErrUndeclared):
 		return exitNotFound
-	case is(keel.ErrPrecondition, keel.ErrConflict, keel.ErrWrongKind, keel.ErrAlreadyFounded, keel.ErrIdentity):
+	case is(keel.ErrPrecondition, keel.ErrConflict, keel.ErrWrongKind, keel.ErrAlreadyFounded, keel.ErrIdentity, keel.ErrCursorExpired, keel.ErrFenced):
 		return exitRefused
 	case is(keel.ErrCheckpoint):
 		return exitFailed // may be tried again, but the cluster does answer

@@ -136,8 +136,9 @@ func (t *target) openAny(ctx context.Context) (scanner, error) {
 		return t.openList(ctx)
 	case keel.KindMap:
 		return t.openMap(ctx)
-	case keel.KindBranched:
-		return nil, notByKey(t.decl)
+	}
+	if err := hasOwnCommands(t.decl); err != nil {
+		return nil, err
 	}
 	s, err := t.openFold(ctx)
 	if err != nil {
@@ -147,7 +148,7 @@ func (t *target) openAny(ctx context.Context) (scanner, error) {
 }
 
 func (t *target) scanOptions(limit uint64) keel.ScanOptions {
-	o := keel.ScanOptions{Limit: limit}
+	o := keel.ScanOptions{Limit: limit, KeyGroups: t.groups}
 	if t.inSpace {
 		n := keel.NamespaceOf([]byte(t.name))
 		o.Namespace = &n
@@ -157,7 +158,7 @@ func (t *target) scanOptions(limit uint64) keel.ScanOptions {
 
 func (a *app) keysCommand() *cobra.Command {
 	var limit uint64
-	return a.dataCommand(verb{use: "keys KEYSPACE NAME", short: "List the keys of a state, in all namespaces or in one", keyless: true,
+	return a.dataCommand(verb{use: "keys KEYSPACE NAME", short: "List the keys of a state, in all namespaces or in one", keyless: true, groups: true,
 		example: "  keelctl keys flights last\n  keelctl keys flights last --limit 10 -o jsonl",
 		flags: func(c *cobra.Command) {
 			c.Flags().Uint64Var(&limit, "limit", 0, "the largest number of keys, 0 for all")
@@ -187,7 +188,7 @@ func (t *target) keyRecord(k keel.KeyItem) record {
 
 func (a *app) scanCommand() *cobra.Command {
 	var limit uint64
-	return a.dataCommand(verb{use: "scan KEYSPACE NAME", short: "Print the content of a state, in all namespaces or in one", keyless: true,
+	return a.dataCommand(verb{use: "scan KEYSPACE NAME", short: "Print the content of a state, in all namespaces or in one", keyless: true, groups: true,
 		example: "  keelctl scan flights routes\n  keelctl scan flights routes --namespace \"\" --limit 10 -o jsonl",
 		flags: func(c *cobra.Command) {
 			c.Flags().Uint64Var(&limit, "limit", 0, "the largest number of items, 0 for all")

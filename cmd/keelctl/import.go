@@ -53,7 +53,8 @@ unless --bad-rows names a file for such lines.
 Give a file whose name is reused, such as a daily one, its own --id each time.
 
 Nothing is cleared first. A new import of an export stops at a list, reducing or
-aggregating state that has data, unless you give --append.`,
+aggregating state that has data, unless you give --append.
+A job's positions are written last; start its workers once the import has succeeded.`,
 		Example: `  keelctl import shop.jsonl.gz staging
   keelctl import orders.csv shop spent --key-column customer --value-column cents --kind reducing --function sum --value-type int64
   keelctl import users.jsonl shop users --key-column id --value-column . --kind value --value-type json`,
@@ -77,7 +78,7 @@ aggregating state that has data, unless you give --append.`,
 	f.BoolVar(&o.columns.NoNamespace, "no-namespace", false, "ignore a column or field that is named namespace")
 	f.StringVar(&o.badRows, "bad-rows", "", "write rows that cannot be read to this `file`, and continue (default: stop)")
 	o.dialect.register(f)
-	f.StringVar((*string)(&o.state.Kind), "kind", "", "declare the state as value, list, map, reducing or aggregating")
+	f.StringVar((*string)(&o.state.Kind), "kind", "", "declare the state as value, list, map, reducing, aggregating, event-timers or processing-timers")
 	f.StringVar(&o.state.Function, "function", "", "with --kind, as in state declare")
 	for name, t := range map[string]*keel.Type{"key-type": &o.state.KeyType, "user-key-type": &o.state.UserKeyType, "value-type": &o.state.ValueType} {
 		f.TextVar(t, name, keel.String.Type(), "with --kind, a `type` as in state declare")
@@ -107,6 +108,9 @@ func (o *importFlags) check(cmd *cobra.Command, args []string) (err error) {
 	}
 	if o.state.Kind != keel.KindMap && !given("user-key-type") {
 		o.state.UserKeyType = keel.Type{}
+	}
+	if fixed, has := fixedValueTypes[o.state.Kind]; has && !given("value-type") {
+		o.state.ValueType = fixed
 	}
 	names := append(args, "", "")
 	o.state.Keyspace, o.state.Name = names[1], names[2]

@@ -85,6 +85,11 @@ var lines = [][]string{
 	{"broadcast", "clear", "b"}, {"broadcast", "watch", "b", "--count", "1"}, {"broadcast", "drop", "b", "--yes"},
 	{"opstate", "declare", "o", "--parallelism", "2"}, {"opstate", "add", "o", "--subtask", "0", "a"}, {"opstate", "update", "o", "--subtask", "1", "b"},
 	{"opstate", "get", "o"}, {"opstate", "list"}, {"opstate", "clear", "o", "--subtask", "0"}, {"opstate", "drop", "o", "--yes"},
+	{"state", "declare", "k", "job", "--kind", "job"}, {"job", "fence", "k", "job"}, {"job", "show", "k", "job"},
+	{"state", "declare", "k", "timers", "--kind", "processing-timers"}, {"timer", "set", "k", "timers", "--key", "x", "--time", "5"},
+	{"timer", "list", "k", "timers"}, {"timer", "due", "k", "timers"}, {"timer", "delete", "k", "timers", "--key", "x", "--time", "5"},
+	{"list", "drop-first", "k", "l", "--key", "x", "--count", "1"}, {"list", "keep-last", "k", "l", "--key", "x", "--count", "1"},
+	{"map", "remove-range", "k", "m", "--key", "x", "--prefix", "w"},
 	{"keys", "k", "v"}, {"scan", "k", "m"}, {"import", "-", "k", "v", "--format", "jsonl"},
 	{"shard", "hash"}, {"shard", "snapshot", "1"}, {"shard", "compact", "1"}, {"shard", "scrub", "1"}, {"shard", "transfer", "1", "--to", "n1"},
 	{"checkpoint", "create"}, {"checkpoint", "list"}, {"checkpoint", "show", "1"}, {"checkpoint", "verify", "1"},
@@ -150,6 +155,7 @@ func TestEveryCommand(t *testing.T) {
 	maps.Copy(others, cancelCommand(t))
 	maps.Copy(others, certsCommands(t, t.TempDir()))
 	maps.Copy(others, bulkCommands(t, c.Endpoints()[0]))
+	others["keelctl watch"] = firstChange(t, c.Endpoints()[0])
 	for leaf, stdout := range others {
 		covered[leaf] = true
 		noteKeys(t, printed, leaf, stdout)

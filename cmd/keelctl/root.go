@@ -130,6 +130,7 @@ applied, 2 usage, 3 not found, 4 refused, 5 unavailable, 6 unhealthy,
 		a.valueCommand(), a.listCommand(), a.mapCommand(), a.reducingCommand(), a.aggregatingCommand(),
 		a.broadcastCommand(), a.opstateCommand(), a.markCommand(), a.mergeCommand(), a.keysCommand(), a.scanCommand(), a.importCommand(), a.exportCommand(),
 		a.certsCommand(), a.versionCommand(), a.configCommand())
+	root.AddCommand(a.watchCommand(), a.jobCommand(), a.timerCommand())
 	addConsistency(root)
 	root.InitDefaultCompletionCmd()
 	a.root = root

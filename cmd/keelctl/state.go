@@ -36,33 +36,39 @@ func declarationRecord(d keel.Declaration) record {
 		{Name: "stateKind", Value: string(d.Kind)}, {Name: "keyType", Value: typ(d.KeyType)}, {Name: "userKeyType", Value: typ(d.UserKeyType)},
 		{Name: "valueType", Value: typ(d.ValueType)}, {Name: "function", Value: text(d.Function)},
 		{Name: "codecVersion", Value: d.CodecVersion, Wide: true}}, ttlFields(d.TTL)...)
-	return append(r, field{Name: "schema", Value: text(d.Schema), Wide: true})
+	return append(append(r, field{Name: "schema", Value: text(d.Schema), Wide: true}), feedFields(d.Feed)...)
 }
 
 func (a *app) stateDeclare() *cobra.Command {
 	var kind, keyType, userKeyType, valueType, function, schemaFile string
 	var expiry ttlFlags
+	var feed feedFlags
 	c := &cobra.Command{
-		Use: "declare KEYSPACE NAME --kind KIND", Short: "Declare a state or change its TTL or schema; declaring an equal one again does nothing", Args: cobra.ExactArgs(2),
+		Use: "declare KEYSPACE NAME --kind KIND", Short: "Declare a state or change its TTL, schema or feed; declaring an equal one again does nothing", Args: cobra.ExactArgs(2),
 		Example: `  keelctl state declare flights last --kind value --key-type string --value-type json
   keelctl state declare flights routes --kind map --user-key-type string --value-type int64
   keelctl state declare flights max-delay --kind reducing --function max --value-type int64
   keelctl state declare flights mean-delay --kind aggregating --function mean --value-type int64
   keelctl state declare flights recent --kind list --ttl 10m
+  keelctl state declare shop balance --kind value --value-type int64 --feed --feed-age 7d
+  keelctl state declare shop billing --kind job
   keelctl state declare jobs orders --kind branched --key-type int32`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ttl, err := expiry.parse(cmd.Flags())
 			if err != nil {
 				return usage(err)
 			}
-			d := keel.Declaration{Keyspace: args[0], Name: args[1], Kind: keel.Kind(kind), Function: function, TTL: ttl, RemoveTTL: expiry.remove}
+			d := keel.Declaration{Keyspace: args[0], Name: args[1], Kind: keel.Kind(kind), Function: function, TTL: ttl, RemoveTTL: expiry.remove, RemoveFeed: feed.remove}
+			if d.Feed, err = feed.parse(cmd.Flags()); err != nil {
+				return usage(err)
+			}
 			if cmd.Flags().Changed("schema") {
 				if d.Schema, err = readSchema(schemaFile); err != nil {
 					return usage(fmt.Errorf("--schema: %w", err))
 				}
 			}
-			if d.Kind == keel.KindBranched && !cmd.Flags().Changed("value-type") {
-				valueType = "bytes"
+			if fixed, has := fixedValueTypes[d.Kind]; has && !cmd.Flags().Changed("value-type") {
+				valueType = fixed.String()
 			}
 			for _, t := range []struct {
 				to         *keel.Type
@@ -82,6 +88,9 @@ func (a *app) stateDeclare() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if err := keepRetention(ctx, client, d); err != nil {
+				return err
+			}
 			got, created, err := client.Declare(ctx, d)
 			if err != nil {
 				return err
@@ -90,13 +99,14 @@ func (a *app) stateDeclare() *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&kind, "kind", "", "value, list, map, reducing, aggregating or branched")
+	f.StringVar(&kind, "kind", "", "value, list, map, reducing, aggregating, branched, job, event-timers or processing-timers")
 	f.StringVar(&keyType, "key-type", "string", "string, int32, int64, bool, bytes or tuple(...); one per keyspace")
 	f.StringVar(&userKeyType, "user-key-type", "string", "type of the user keys, maps only")
-	f.StringVar(&valueType, "value-type", "string", "string, int32, int64, bool, bytes, float64 or json; a branched state has bytes")
+	f.StringVar(&valueType, "value-type", "string", "string, int32, int64, bool, bytes, float64 or json; a branched state or job has bytes, and timers have int64")
 	f.StringVar(&function, "function", "", "function of a reducing or aggregating state, such as sum or quantiles(0.5,0.99); client for one in your program")
 	f.StringVar(&schemaFile, "schema", "", "file with the schema of the values, as JSON; without it a state keeps its schema")
 	expiry.add(c)
+	feed.add(c)
 	return c
 }
 

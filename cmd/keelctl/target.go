@@ -28,6 +28,7 @@ type target struct {
 	hex         bool
 	valueFile   string
 	fileContent []byte                 // of valueFile
+	groups      keel.KeyGroups         // of --key-groups
 	given       func(flag string) bool // on the command line
 }
 
@@ -38,6 +39,7 @@ type verb struct {
 	min, max            int // of the arguments after NAME; max < 0 is no bound
 	keyless, userKey    bool
 	pairs               bool // the arguments after NAME are not only values
+	groups              bool // it has --key-groups
 	run                 func(context.Context, *target, []string) error
 	flags               func(*cobra.Command)
 }
@@ -110,6 +112,9 @@ func (a *app) dataCommand(v verb) *cobra.Command {
 	if v.userKey {
 		f.StringVar(&t.userKey, "user-key", "", "the user key, as text of its type")
 	}
+	if v.groups {
+		addKeyGroups(c, &t.groups)
+	}
 	if v.flags != nil {
 		v.flags(c)
 	}
@@ -130,8 +135,8 @@ func (t *target) open(ctx context.Context, keyspace, name string, v verb) error 
 		for _, k := range v.kinds {
 			fits = fits || k == t.decl.Kind
 		}
-		if !fits && t.decl.Kind == keel.KindBranched {
-			return notByKey(t.decl)
+		if err := hasOwnCommands(t.decl); !fits && err != nil {
+			return err
 		}
 		if !fits {
 			return keel.NewError(keel.ErrWrongKind, keel.OutcomeNotApplied, keyspace+"/"+name, fmt.Sprintf("it is of kind %s", t.decl.Kind))

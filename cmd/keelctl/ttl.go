@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -139,10 +140,13 @@ func parseEventTime(what, text string) (time.Time, error) {
 
 func (a *app) stateWatermark() *cobra.Command {
 	return &cobra.Command{
-		Use: "watermark KEYSPACE TIME", Short: "Advance a keyspace's event time to at least TIME; it never goes back", Args: cobra.ExactArgs(2),
-		Example:           "  keelctl state watermark clicks 2026-01-31T12:00:00Z\n  keelctl state watermark clicks 1769860800000",
+		Use: "watermark KEYSPACE [TIME]", Short: "Print a keyspace's event time, or advance it to at least TIME; it never goes back", Args: cobra.RangeArgs(1, 2),
+		Example:           "  keelctl state watermark clicks\n  keelctl state watermark clicks 2026-01-31T12:00:00Z\n  keelctl state watermark clicks 1769860800000",
 		ValidArgsFunction: a.completeKeyspaces,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 1 {
+				return a.printWatermark(cmd.Context(), args[0])
+			}
 			t, err := parseEventTime("TIME", args[1])
 			if err != nil {
 				return err
@@ -159,4 +163,19 @@ func (a *app) stateWatermark() *cobra.Command {
 			return a.printDone("Watermark", record{{Name: "keyspace", Value: args[0]}, {Name: "atLeast", Value: t.UTC().Format(time.RFC3339Nano)}})
 		},
 	}
+}
+
+// printWatermark prints the event time that every shard has reached.
+func (a *app) printWatermark(ctx context.Context, keyspace string) error {
+	ctx, cancel := a.bounded(ctx)
+	defer cancel()
+	client, err := a.connect(ctx)
+	if err != nil {
+		return err
+	}
+	t, err := client.Keyspace(keyspace, keel.Type{}).Watermark(ctx)
+	if err != nil {
+		return err
+	}
+	return a.printOne("Watermark", record{{Name: "keyspace", Value: keyspace}, {Name: "atLeast", Value: showTime(t)}})
 }

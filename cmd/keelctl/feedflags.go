@@ -1,0 +1,98 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	keel "github.com/keelstate/keelstate/client"
+)
+
+const feedColumns = "feed feedAgeMs feedBytes"
+
+// feedFlags are the options of state declare for the change feed.
+type feedFlags struct {
+	on, remove bool
+	age, size  string
+}
+
+func (o *feedFlags) add(c *cobra.Command) {
+	f := c.Flags()
+	f.BoolVar(&o.on, "feed", false, "keep a change feed for keelctl watch; an existing feed keeps its retention")
+	f.StringVar(&o.age, "feed-age", "", "keep a feed, and its changes for this long, such as 12h or 7d (24h for a new feed)")
+	f.StringVar(&o.size, "feed-bytes", "", "keep a feed, of at most this size over all shards, such as 512MiB (1GiB for a new feed)")
+	f.BoolVar(&o.remove, "no-feed", false, "switch the feed off and delete its changes; its cursors expire")
+	for _, other := range []string{"feed", "feed-age", "feed-bytes"} {
+		c.MarkFlagsMutuallyExclusive("no-feed", other)
+	}
+}
+
+// parse returns the feed of the command line, or nil. What is not given is zero.
+func (o *feedFlags) parse(flags *pflag.FlagSet) (_ *keel.Feed, err error) {
+	var f keel.Feed
+	if flags.Changed("feed") && !o.on {
+		return nil, errors.New("--feed: it takes no false; --no-feed switches a feed off")
+	}
+	if flags.Changed("feed-age") {
+		if f.MaxAge, err = parseTTL(o.age); err != nil {
+			return nil, fmt.Errorf("--feed-age %q: use a duration from 1s to 100 years with its unit, such as 12h or 7d", o.age)
+		}
+	}
+	if flags.Changed("feed-bytes") {
+		if f.MaxBytes = parseFeedBytes(o.size); f.MaxBytes == 0 {
+			return nil, fmt.Errorf("--feed-bytes %q: use a whole number of bytes, KiB, MiB, GiB or TiB, from 1MiB", o.size)
+		}
+	}
+	if !o.on && f == (keel.Feed{}) {
+		return nil, nil
+	}
+	return &f, nil
+}
+
+var feedBytesText = regexp.MustCompile(`^(\d+) ?(?:B|([KMGT])iB)?$`)
+
+// parseFeedBytes returns 0 for what is not a size.
+func parseFeedBytes(text string) uint64 {
+	m := feedBytesText.FindStringSubmatch(text)
+	if m == nil {
+		return 0
+	}
+	n, err := strconv.ParseUint(m[1], 10, 64)
+	shift := 10 * strings.Index(" KMGT", m[2]) // no unit is found at 0
+	if err != nil || n > math.MaxUint64>>shift {
+		return 0
+	}
+	return n << shift
+}
+
+// keepRetention fills in what the flags leave out from the state's present feed. The defaults
+// may be lower, and would then delete changes that readers need.
+func keepRetention(ctx context.Context, c *keel.Client, d keel.Declaration) error {
+	if d.Feed == nil {
+		return nil
+	}
+	old, err := c.FindState(ctx, d.Keyspace, d.Name)
+	if errors.Is(err, keel.ErrUndeclared) {
+		return nil
+	}
+	if err == nil && old.Feed != nil {
+		d.Feed.MaxAge, d.Feed.MaxBytes = cmp.Or(d.Feed.MaxAge, old.Feed.MaxAge), cmp.Or(d.Feed.MaxBytes, old.Feed.MaxBytes)
+	}
+	return err
+}
+
+func feedFields(f *keel.Feed) record {
+	var age, size any
+	if f != nil {
+		age, size = f.MaxAge.Milliseconds(), f.MaxBytes
+	}
+	return record{{Name: "feed", Value: f != nil}, {Name: "feedAgeMs", Value: age, Wide: true}, {Name: "feedBytes", Value: size, Wide: true}}
+}
