@@ -90,7 +90,7 @@ func validateRemoval(d *Declaration, m *Mutation) error {
 	case len(m.Value) != 4:
 		return base.Invalid("count", "give a number of elements")
 	case binary.BigEndian.Uint32(m.Value) > MaxElements:
-		return refuse(base.ErrTooLarge, "count", fmt.Sprintf("at most %d; drop more elements in several steps", MaxElements))
+		return refuse(base.ErrTooLarge, "count", fmt.Sprintf("at most %d; to drop more take several steps, and to keep more drop the first ones instead", MaxElements))
 	case m.Op == OpListDropFirst && d.TTL.ReturnExpired:
 		return refuse(base.ErrUnsupported, "op",
 			"reads of this list return expired elements, which a write does not count, so it would drop unread ones; use a TTL that hides them")
