@@ -13,6 +13,13 @@ from keelstate.testing import Node
 ENDPOINTS = os.environ["KEELSTATE_ENDPOINTS"].split(",")
 CERTS_DIR = os.environ.get("KEELSTATE_CERTS_DIR")
 NODE = Path(os.environ["KEELCTL"]).with_name("node")
+ROOT = Path(__file__).resolve().parents[3]
+
+
+def golden(package, name):
+    """Return the samples of a Go package by their names."""
+    text = (ROOT / "internal/state" / package / "testdata/golden/v1" / name).read_text()
+    return dict(line.split(" ", 1) for line in text.splitlines())
 
 
 def keelctl(*args):

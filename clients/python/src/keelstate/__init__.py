@@ -2,24 +2,30 @@
 
 from ._batch import PartResult, Result
 from ._blocking import (
-    Batch, Broadcast, Client, Fold, Join, Joiner, Keyspace, List, Map, Mirror, OperatorList, Pending,
-    ReadBatch, Value)
+    Batch, Broadcast, Client, EventTimers, Fold, Job, Join, Joiner, Keyspace, List, Map, Mirror, OperatorList,
+    OwnedBatch, Owner, Pending, ProcessingTimers, ReadBatch, Value)
 from ._broadcast import Update
 from ._codecs import BOOL, BYTES, FLOAT64, INT32, INT64, JSON, RAW_JSON, STRING, Codec, tuple_of
-from ._errors import Error, InvalidArgument, OutcomeUnknown, PartlyApplied, PreconditionFailed
+from ._errors import (
+    CursorExpired, Error, Fenced, InvalidArgument, OutcomeUnknown, PartlyApplied, PositionMismatch,
+    PreconditionFailed, QuotaExceeded)
 from ._join import JoinDecodeError, JoinRow
 from ._joinsend import JoinRecord, JoinRefused
-from ._keyspace import TTL
+from ._keyspace import TTL, Feed
 from ._operations import Mutations, Query
+from ._owner import GroupOwner
 from ._readbatch import Answer
 from ._states import Item, KeyItem, ScanItem
+from ._timers import Timer
 
 __all__ = [
     "Client", "Keyspace", "TTL",
     "Value", "List", "Map", "Fold", "Item", "KeyItem", "ScanItem",
     "Batch", "Mutations", "Pending", "Result", "PartResult", "ReadBatch", "Query", "Answer",
     "Join", "Joiner", "JoinRecord", "JoinRow", "Broadcast", "Update", "Mirror", "OperatorList",
+    "Job", "Owner", "OwnedBatch", "GroupOwner", "EventTimers", "ProcessingTimers", "Timer",
+    "Feed",
     "Codec", "BOOL", "BYTES", "FLOAT64", "INT32", "INT64", "JSON", "RAW_JSON", "STRING", "tuple_of",
     "Error", "InvalidArgument", "OutcomeUnknown", "PartlyApplied", "PreconditionFailed",
-    "JoinDecodeError", "JoinRefused",
+    "JoinDecodeError", "JoinRefused", "Fenced", "PositionMismatch", "CursorExpired", "QuotaExceeded",
 ]

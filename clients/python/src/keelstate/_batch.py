@@ -7,7 +7,7 @@ from typing import Self
 
 from ._api import Api
 from ._era import Era
-from ._errors import Error, OutcomeUnknown, PartlyApplied, from_detail, invalid
+from ._errors import Error, OutcomeUnknown, PartlyApplied, from_detail, invalid, kind_of
 from ._lane import Write
 from ._operations import Mutations
 from ._parts import Content
@@ -127,9 +127,12 @@ class BatchCore:
         # The session had ended and nothing was applied, so the next one may have the batch.
         return await self._finish(await self._send(flight.era, deadline), deadline)
 
+    async def _outcome(self, flight: Flight, deadline: float) -> Result:
+        return await wait(self._api, flight, deadline)
+
     async def _finish(self, flight: Flight, deadline: float) -> Result:
         try:
-            return await wait(self._api, flight, deadline)
+            return await self._outcome(flight, deadline)
         finally:
             if not flight.done.is_set:  # the caller may have been cancelled
                 self._api.writer.withdraw(flight)
@@ -138,15 +141,15 @@ class BatchCore:
 class PendingCore:
     """A batch that is on its way."""
 
-    def __init__(self, api: Api, flight: Flight) -> None:
-        self._api, self._flight = api, flight
+    def __init__(self, batch: BatchCore, flight: Flight) -> None:
+        self._batch, self._flight = batch, flight
 
     def done(self) -> bool:
         """Say whether every part is resolved. Call wait for the result."""
         return self._flight.done.is_set
 
     async def _wait(self, timeout: float | None) -> Result:
-        return await wait(self._api, self._flight, self._api.deadline(timeout))
+        return await self._batch._outcome(self._flight, self._batch._api.deadline(timeout))
 
 
 async def wait(api: Api, flight: Flight, deadline: float) -> Result:
@@ -180,13 +183,14 @@ def _part_result(write: Write) -> PartResult:
 
 def _summary(result: Result, errors: list[Error]) -> Error:
     """Only an OutcomeUnknown may have had an effect, so that is what a batch raises if any part has."""
-    first = min(errors, key=lambda e: (e.reason != "rolled_back", not isinstance(e, OutcomeUnknown)))
+    first = min(errors, key=lambda e: (
+        e.reason != "rolled_back", e.reason != "fenced", not isinstance(e, OutcomeUnknown)))
     kind, message = type(first), first.message
     if applied := len(result.parts) - len(errors):
-        kind = PartlyApplied
+        kind = kind_of(first.reason, PartlyApplied)
         message += f"; {applied} of {len(result.parts)} parts were applied, see result"
     if any(isinstance(error, OutcomeUnknown) for error in errors):
-        kind = OutcomeUnknown
+        kind = kind_of(first.reason, OutcomeUnknown)
     summary = kind(first.reason, message, first.field)
     summary.result, summary.ordinal = result, first.ordinal
     return summary

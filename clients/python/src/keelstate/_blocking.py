@@ -10,14 +10,18 @@ from ._broadcast import BroadcastCore, Update
 from ._client import connect
 from ._codecs import Codec
 from ._errors import Error
+from ._groups import share
 from ._join import JoinCore, JoinerCore, JoinRow, L
 from ._joinsend import JoinRecord
-from ._keyspace import TTL, KeyspaceCore
+from ._keyspace import TTL, Feed, KeyspaceCore
 from ._mirror import MirrorCore
 from ._operatorlist import OperatorListCore, open_operator_list
+from ._ownedbatch import OwnedBatchCore, flush_owner
+from ._owner import GroupOwner, JobCore, OwnerCore
 from ._readbatch import ReadBatchCore
 from ._states import (
     AppendingCore, Item, K, KeyItem, ListCore, MapCore, R, ScanItem, SingleCore, StateCore, U, V, ValueCore)
+from ._timers import Timer, TimersCore
 from ._waiting import Waiter, each, run
 from .v1 import nonkeyed_pb2, state_pb2
 
@@ -154,36 +158,130 @@ class Join(JoinCore[K, L, R]):
         run(self._recover(emit))
 
 
+class _Timers(TimersCore[K]):
+    def set(self, key: K, time: datetime) -> None:
+        run(self._state._write(self.set_op(key, time)))
+
+    def delete(self, key: K, time: datetime) -> None:
+        run(self._state._write(self.delete_op(key, time)))
+
+    def consume(self, timer: Timer[K]) -> bool:
+        """Delete a due timer, and say whether it was still as `due` returned it."""
+        return run(self._consume(timer))
+
+    def scan(self, *, key_groups: range | None = None,
+             limit: int | None = None) -> Generator[Timer[K], None, None]:
+        """Yield the timers of all namespaces, due or not, by key group and time."""
+        return each(self._scan(key_groups, limit))
+
+
+class EventTimers(_Timers[K]):
+    """Timers that are due when a worker's watermark reaches them."""
+
+    def due(self, watermark: datetime, *, key_groups: range | None = None,
+            limit: int = 1000) -> list[Timer[K]]:
+        """Return timers at or before the watermark, of all namespaces and earliest first.
+
+        It follows the client's earlier writes. A timer is returned until it is consumed.
+        """
+        return run(self._due_by(watermark, key_groups, limit))
+
+
+class ProcessingTimers(_Timers[K]):
+    """Timers that are due when their shard's clock reaches them."""
+
+    def due(self, *, key_groups: range | None = None, limit: int = 1000,
+            timeout: float | None = None) -> list[Timer[K]]:
+        """Wait until timers are due, and return them as EventTimers.due does.
+
+        After `timeout` seconds the list is empty. With 0 it asks once, and with None it waits for ever.
+        """
+        return run(self._due_within(timeout, key_groups, limit))
+
+
+class Owner(OwnerCore[K]):
+    """A worker's hold on some key groups of a job. Its batches raise Fenced once another has any of them."""
+
+    def batch(self) -> "OwnedBatch":
+        return OwnedBatch(self)
+
+    def flush(self) -> None:
+        """Give every key group the offsets of all records so far. Call it at the end of the input.
+
+        If it returns, all batches with a position were applied, and the worker was still the owner.
+        """
+        run(flush_owner(self))
+
+    def reload(self) -> None:
+        """Read the stored positions after a batch has failed. No earlier batch applies afterwards."""
+        run(self._reload())
+
+
+class Job(JobCore[K]):
+    """Has an owner and a source position for each key group."""
+
+    def acquire(self, key_groups: range | None = None, *, label: str = "") -> Owner[K]:
+        """Own some key groups, or all, and fence their previous owners. After an error, call it again."""
+        return run(self._acquire(Owner, key_groups, label))
+
+    def acquire_share(self, worker: int, workers: int) -> Owner[K]:
+        """Acquire Client.share for one of so many workers, counted from 0."""
+        return run(self._acquire_share(Owner, worker, workers))
+
+    def owners(self, key_groups: range | None = None) -> list[GroupOwner]:
+        """List the key groups that were ever acquired, in order."""
+        return run(self._owners(key_groups))
+
+
 class Keyspace(KeyspaceCore[K]):
     """States with one key type. Each method opens a state, and declares it if it is new.
 
-    A `ttl` replaces that of an existing state; without one the state keeps its own.
+    A `ttl` or `feed` replaces that of an existing state; without one the state keeps its own.
     """
 
-    def value(self, name: str, values: Codec[V], *, ttl: TTL | None = None) -> Value[K, V]:
-        return Value(*run(self._value(name, values, ttl)), values, values)
+    def value(self, name: str, values: Codec[V], *, ttl: TTL | None = None,
+              feed: Feed | None = None) -> Value[K, V]:
+        return Value(*run(self._value(name, values, ttl, feed)), values, values)
 
-    def list(self, name: str, elements: Codec[V], *, ttl: TTL | None = None) -> List[K, V]:
-        return List(*run(self._list(name, elements, ttl)), elements)
+    def list(self, name: str, elements: Codec[V], *, ttl: TTL | None = None,
+             feed: Feed | None = None) -> List[K, V]:
+        return List(*run(self._list(name, elements, ttl, feed)), elements)
 
-    def map(self, name: str, user_keys: Codec[U], values: Codec[V], *,
-            ttl: TTL | None = None) -> Map[K, U, V]:
-        return Map(*run(self._map(name, user_keys, values, ttl)), user_keys, values)
+    def map(self, name: str, user_keys: Codec[U], values: Codec[V], *, ttl: TTL | None = None,
+            feed: Feed | None = None) -> Map[K, U, V]:
+        return Map(*run(self._map(name, user_keys, values, ttl, feed)), user_keys, values)
 
-    def reducing(self, name: str, function: str, elements: Codec[V], *,
-                 ttl: TTL | None = None) -> Fold[K, V, V]:
+    def reducing(self, name: str, function: str, elements: Codec[V], *, ttl: TTL | None = None,
+                 feed: Feed | None = None) -> Fold[K, V, V]:
         """The functions are sum, min, max, first, last, concat, bit-and and bit-or."""
-        return Fold(*run(self._reducing(name, function, elements, ttl)), elements, elements)
+        return Fold(*run(self._reducing(name, function, elements, ttl, feed)), elements, elements)
 
     def aggregating(self, name: str, function: str, elements: Codec[V], result: Codec[R], *,
-                    ttl: TTL | None = None) -> Fold[K, V, R]:
+                    ttl: TTL | None = None, feed: Feed | None = None) -> Fold[K, V, R]:
         """The functions are count, sum, min, max, mean, variance, distinct, quantiles(q,...) and topk(k)."""
-        return Fold(*run(self._aggregating(name, function, elements, result, ttl)), elements, result)
+        return Fold(*run(self._aggregating(name, function, elements, result, ttl, feed)), elements, result)
+
+    def job(self, name: str) -> Job[K]:
+        return Job(*run(self._job(name)))
+
+    def event_timers(self, name: str) -> EventTimers[K]:
+        return EventTimers(*run(self._event_timers(name)))
+
+    def processing_timers(self, name: str) -> ProcessingTimers[K]:
+        return ProcessingTimers(*run(self._processing_timers(name)))
 
     def join(self, name: str, kind: str, left: Codec[L], right: Codec[R], *,
              ttl: TTL | None = None) -> Join[K, L, R]:
         """The kinds are inner, left, right and full. Give all clients the same kind and codecs."""
         return Join(run(self._join(name, kind, left, right, ttl)), self._name, kind, left, right)
+
+    def remove_feed(self, name: str) -> None:
+        """Switch the change feed of a state off, and delete its changes."""
+        run(self._remove_feed(name))
+
+    def watermark(self) -> datetime | None:
+        """Return the lowest watermark of any shard, or None while one has none."""
+        return run(self._watermark())
 
     def key_group(self, key: K) -> int:
         return run(self._key_group(key))
@@ -297,11 +395,15 @@ class Batch(BatchCore):
 
         Batches that are started one after the other take effect in that order at each shard.
         """
-        return Pending(self._api, run(self._start()))
+        return Pending(self, run(self._start()))
 
     def commit(self) -> Result:
         """Start the batch and wait for it."""
         return run(self._commit())
+
+
+class OwnedBatch(OwnedBatchCore, Batch):
+    """A batch of an Owner. Its mutations must be in the owner's key groups."""
 
 
 class ReadBatch(ReadBatchCore):
@@ -357,6 +459,10 @@ class Client:
     def key_groups(self) -> int:
         """Return the number of key groups, which never changes."""
         return run(self._api.key_groups())
+
+    def share(self, worker: int, workers: int) -> range:
+        """Return the key groups of one of so many workers, counted from 0, as Flink divides them."""
+        return run(share(self._api, worker, workers))
 
     def close(self) -> None:
         """Batches that are still open fail."""

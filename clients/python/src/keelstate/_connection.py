@@ -47,6 +47,10 @@ class Attempt:
         result: M = self._invoke(self.channel.unary_unary, method, request, reply)
         return result
 
+    def begin(self, method: str, request: Message, reply: type[Message]) -> Any:
+        """Return the future of a call, which can be cancelled."""
+        return self._invoke(lambda *a, **k: self.channel.unary_unary(*a, **k).future, method, request, reply)
+
     def stream(self, method: str, request: Message, reply: type[Message]) -> Any:
         return self._invoke(self.channel.unary_stream, method, request, reply)
 

@@ -53,6 +53,67 @@ class PartlyApplied(OutcomeUnknown):
     """Some parts of a batch were applied, and the others were not. `result` tells them apart."""
 
 
+class Fenced(Error):
+    """Another worker has acquired a key group, or the cluster was rolled back. Stop this worker."""
+
+
+class PositionMismatch(Error):
+    """An earlier batch with a position has failed. Call Owner.reload, and read the source again."""
+
+
+class CursorExpired(Error):
+    """A change feed cannot continue from a cursor. Discard your copy, and start with the content."""
+
+
+class QuotaExceeded(Error):
+    """The keyspace stores as much as its quota allows. Remove data, or raise the quota."""
+
+
+# A batch of an owner may fail for these reasons after some of it has had an effect.
+
+class _FencedUnknown(Fenced, OutcomeUnknown):
+    pass
+
+
+class _FencedPartly(Fenced, PartlyApplied):
+    pass
+
+
+class _MismatchUnknown(PositionMismatch, OutcomeUnknown):
+    pass
+
+
+class _MismatchPartly(PositionMismatch, PartlyApplied):
+    pass
+
+
+_KINDS: dict[tuple[str, type[Error]], type[Error]] = {
+    ("invalid_argument", Error): InvalidArgument,
+    ("precondition_failed", Error): PreconditionFailed,
+    ("cursor_expired", Error): CursorExpired,
+    ("quota_exceeded", Error): QuotaExceeded,
+    ("fenced", Error): Fenced,
+    ("fenced", OutcomeUnknown): _FencedUnknown,
+    ("fenced", PartlyApplied): _FencedPartly,
+    ("position_mismatch", Error): PositionMismatch,
+    ("position_mismatch", OutcomeUnknown): _MismatchUnknown,
+    ("position_mismatch", PartlyApplied): _MismatchPartly,
+}
+
+
+def kind_of(reason: str, outcome: type[Error]) -> type[Error]:
+    """`outcome` is Error, OutcomeUnknown or PartlyApplied."""
+    return _KINDS.get((reason, outcome), outcome)
+
+
+def with_reason(error: Error, reason: str, message: str) -> Error:
+    """Return an error with the same outcome and result."""
+    outcome = next(kind for kind in (PartlyApplied, OutcomeUnknown, Error) if isinstance(error, kind))
+    other = kind_of(reason, outcome)(reason, message)
+    other.result, other.__cause__ = error.result, error
+    return other
+
+
 def closed() -> Error:
     return Error("closed", "the client is closed")
 
@@ -68,8 +129,7 @@ def invalid(message: str, field: str = "") -> InvalidArgument:
 
 
 def from_detail(detail: common_pb2.ErrorDetail, unknown: bool = False) -> Error:
-    kinds = {"invalid_argument": InvalidArgument, "precondition_failed": PreconditionFailed}
-    kind = OutcomeUnknown if unknown else kinds.get(detail.reason, Error)
+    kind = kind_of(detail.reason, OutcomeUnknown if unknown else Error)
     message = "; ".join(filter(None, (detail.message, detail.hint)))
     if detail.reason == "unauthenticated":
         message = message.replace("--certs-dir", "certs_dir")

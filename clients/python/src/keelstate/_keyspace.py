@@ -5,14 +5,17 @@ from datetime import datetime, timedelta
 from typing import Any, Generic
 
 from ._api import Api
-from ._codecs import BYTES, Codec, check_codecs
+from ._codecs import BYTES, INT64, Codec, check_codecs
 from ._errors import Error, invalid
+from ._groups import ask_each
 from ._join import JOIN_KINDS
 from ._keygroups import key_hashes
-from ._states import K, MapCore, event_time_ms
+from ._states import K, MapCore
+from ._times import MILLISECOND, event_time_ms, time_of
 from .v1 import cluster_pb2, common_pb2, state_pb2
 
-_MILLISECOND = timedelta(milliseconds=1)
+_Opened = tuple[Api, int, Codec[K]]
+
 # The other functions return the type of their elements.
 _RESULT_TYPES = {"count": "int64", "distinct": "int64", "mean": "float64", "variance": "float64",
                  "quantiles": "json", "topk": "json"}
@@ -27,8 +30,22 @@ class TTL:
     event_time: bool = False
 
     def __post_init__(self) -> None:
-        if not isinstance(self.duration, timedelta) or self.duration < _MILLISECOND:
+        if not isinstance(self.duration, timedelta) or self.duration < MILLISECOND:
             raise invalid("use a timedelta of at least one millisecond", "ttl")
+
+
+@dataclass(frozen=True)
+class Feed:
+    """The retention of a change feed; see docs/change-feed.md. `max_bytes` is for all shards together."""
+
+    max_age: timedelta = timedelta(hours=24)
+    max_bytes: int = 1 << 30
+
+    def __post_init__(self) -> None:
+        if not isinstance(self.max_age, timedelta) or self.max_age < timedelta(seconds=1):
+            raise invalid(f"use a timedelta from 1 s to 100 years, not {self.max_age!r}", "feed.max_age")
+        if type(self.max_bytes) is not int or not 1 << 20 <= self.max_bytes < 1 << 63:
+            raise invalid(f"use a number of bytes from 1 MiB, not {self.max_bytes!r}", "feed.max_bytes")
 
 
 class KeyspaceCore(Generic[K]):
@@ -38,49 +55,69 @@ class KeyspaceCore(Generic[K]):
         check_codecs(keys=keys)
         self._api, self._name, self._keys = api, name, keys
 
-    async def _value(self, name: str, values: Codec[Any], ttl: TTL | None) -> tuple[Api, int, Codec[K]]:
-        return await self._open(name, values, ttl, kind=common_pb2.STATE_KIND_VALUE)
+    async def _value(self, name: str, values: Codec[Any], ttl: TTL | None, feed: Feed | None) -> _Opened[K]:
+        return await self._open(name, values, ttl, feed, kind=common_pb2.STATE_KIND_VALUE)
 
-    async def _list(self, name: str, elements: Codec[Any], ttl: TTL | None) -> tuple[Api, int, Codec[K]]:
-        return await self._open(name, elements, ttl, kind=common_pb2.STATE_KIND_LIST)
+    async def _list(self, name: str, elements: Codec[Any], ttl: TTL | None, feed: Feed | None) -> _Opened[K]:
+        return await self._open(name, elements, ttl, feed, kind=common_pb2.STATE_KIND_LIST)
 
-    async def _map(self, name: str, user_keys: Codec[Any], values: Codec[Any],
-                   ttl: TTL | None) -> tuple[Api, int, Codec[K]]:
+    async def _map(self, name: str, user_keys: Codec[Any], values: Codec[Any], ttl: TTL | None,
+                   feed: Feed | None) -> _Opened[K]:
         check_codecs(user_keys=user_keys)
-        return await self._open(name, values, ttl, kind=common_pb2.STATE_KIND_MAP,
+        return await self._open(name, values, ttl, feed, kind=common_pb2.STATE_KIND_MAP,
                                 user_key_type=user_keys.type_name)
 
-    async def _reducing(self, name: str, function: str, elements: Codec[Any],
-                        ttl: TTL | None) -> tuple[Api, int, Codec[K]]:
-        return await self._open(name, elements, ttl, kind=common_pb2.STATE_KIND_REDUCING, function=function)
+    async def _reducing(self, name: str, function: str, elements: Codec[Any], ttl: TTL | None,
+                        feed: Feed | None) -> _Opened[K]:
+        return await self._open(name, elements, ttl, feed, kind=common_pb2.STATE_KIND_REDUCING,
+                                function=function)
 
     async def _aggregating(self, name: str, function: str, elements: Codec[Any], result: Codec[Any],
-                           ttl: TTL | None) -> tuple[Api, int, Codec[K]]:
+                           ttl: TTL | None, feed: Feed | None) -> _Opened[K]:
         check_codecs(elements=elements, result=result)
         expected = _RESULT_TYPES.get(function.partition("(")[0].strip(), elements.type_name)
         if result.type_name != expected:
             raise invalid(f"{function} returns {expected}, not {result.type_name}", "result")
-        return await self._open(name, elements, ttl, kind=common_pb2.STATE_KIND_AGGREGATING,
+        return await self._open(name, elements, ttl, feed, kind=common_pb2.STATE_KIND_AGGREGATING,
                                 function=function)
+
+    async def _job(self, name: str) -> _Opened[K]:
+        return await self._open(name, BYTES, None, None, kind=common_pb2.STATE_KIND_JOB)
+
+    async def _event_timers(self, name: str) -> _Opened[K]:
+        return await self._open(name, INT64, None, None, kind=common_pb2.STATE_KIND_EVENT_TIMERS)
+
+    async def _processing_timers(self, name: str) -> _Opened[K]:
+        return await self._open(name, INT64, None, None, kind=common_pb2.STATE_KIND_PROCESSING_TIMERS)
 
     async def _join(self, name: str, kind: str, left: Codec[Any], right: Codec[Any],
                     ttl: TTL | None) -> MapCore[K, bytes, bytes]:
         check_codecs(left=left, right=right)
         if not isinstance(kind, str) or kind not in JOIN_KINDS:
             raise invalid(f"use one of {', '.join(map(repr, JOIN_KINDS))}, not {kind!r}", "kind")
-        return MapCore(*await self._map(name, BYTES, BYTES, ttl), BYTES, BYTES)
+        return MapCore(*await self._map(name, BYTES, BYTES, ttl, None), BYTES, BYTES)
 
     async def _key_group(self, key: K) -> int:
         return key_hashes(self._keys.type_name)[self._keys.encode(key)] % await self._api.key_groups()
 
-    async def _advance_watermark(self, event_time: datetime) -> None:
-        api = self._api
+    async def _newest_in_event_time(self) -> int:
+        """A shard that knows the newest state knows the others too."""
         states = [d.id for d in (await self._states()).values() if d.ttl_options.event_time]
         if not states:
             raise Error("undeclared_state", "no state has a TTL in event time; declare one", self._name)
-        # A shard that knows the newest state knows the others too.
+        return max(states)
+
+    async def _watermark(self) -> datetime | None:
+        query = state_pb2.Query(state=await self._newest_in_event_time(), kind=state_pb2.QUERY_KIND_WATERMARK)
+        answers = [reply.answer for reply in await ask_each(self._api, query, None)]
+        if not all(answer.HasField("event_time_ms") for answer in answers):
+            return None
+        return time_of(min(answer.event_time_ms for answer in answers))
+
+    async def _advance_watermark(self, event_time: datetime) -> None:
+        api, state = self._api, await self._newest_in_event_time()
         watermark = state_pb2.Mutation(
-            op=state_pb2.MUTATION_OP_WATERMARK, state=max(states), event_time_ms=event_time_ms(event_time))
+            op=state_pb2.MUTATION_OP_WATERMARK, state=state, event_time_ms=event_time_ms(event_time))
         for send, (keyspace, era) in api.before_watermark.copy().items():
             if era is not api.connection.eras.current:  # the caller may have abandoned that Joiner
                 api.before_watermark.pop(send, None)
@@ -90,28 +127,46 @@ class KeyspaceCore(Generic[K]):
         await api.write_routed([watermark], in_session=False)
 
     async def _states(self) -> dict[str, common_pb2.Declaration]:
-        request = cluster_pb2.ListStatesRequest(keyspace=self._name)
+        request = cluster_pb2.ListStatesRequest(keyspace=self._name, jobs_and_timers=True)
         reply = await self._api.call("Cluster/ListStates", request, cluster_pb2.ListStatesResponse)
         self._api.connection.saw(revision=reply.revision)
         return {d.name: d for d in reply.declarations if d.keyspace == self._name}
 
-    async def _open(self, name: str, values: Codec[Any], ttl: TTL | None,
-                    **wanted: Any) -> tuple[Api, int, Codec[K]]:
+    async def _open(self, name: str, values: Codec[Any], ttl: TTL | None, feed: Feed | None,
+                    **wanted: Any) -> _Opened[K]:
         check_codecs(values=values)
         if not isinstance(ttl, TTL | None):
             raise invalid(f"write it like keelstate.TTL(timedelta(seconds=30)), not {ttl!r}", "ttl")
+        if not isinstance(feed, Feed | None):
+            raise invalid(f"write it like keelstate.Feed(timedelta(hours=1)), not {feed!r}", "feed")
         wanted.update(key_type=self._keys.type_name, value_type=values.type_name)
         if ttl is not None:
-            wanted.update(ttl_ms=ttl.duration // _MILLISECOND, ttl_options=common_pb2.TtlOptions(
+            wanted.update(ttl_ms=ttl.duration // MILLISECOND, ttl_options=common_pb2.TtlOptions(
                 refresh_on_read=ttl.refresh_on_read, event_time=ttl.event_time))
         # Look first: the caller may lack the role to declare.
         state = (await self._states()).get(name)
+        if feed is not None:  # a request's id is ignored
+            wanted.update(feed=common_pb2.Feed(
+                id=state.feed.id if state else 0, retention_ms=feed.max_age // MILLISECOND,
+                retention_bytes=feed.max_bytes))
         if not state or any(getattr(state, field) != value for field, value in wanted.items()):
-            request = cluster_pb2.DeclareStateRequest(
-                declaration=common_pb2.Declaration(keyspace=self._name, name=name, **wanted))
-            reply = await self._api.call(
-                "Cluster/DeclareState", request, cluster_pb2.DeclareStateResponse, writes=True)
-            self._api.connection.saw(revision=reply.revision)
-            state = reply.declaration
+            state = await self._declare(name, **wanted)
         self._api.declared(state)
         return self._api, state.id, self._keys
+
+    async def _remove_feed(self, name: str) -> None:
+        if (state := (await self._states()).get(name)) is None:
+            raise Error("undeclared_state", f"{self._name} has no state {name!r}; check the name", "name")
+        if state.HasField("feed"):
+            await self._declare(
+                name, remove_feed=True, kind=state.kind, key_type=state.key_type, function=state.function,
+                user_key_type=state.user_key_type, value_type=state.value_type,
+                codec_version=0 if state.schema else state.codec_version)
+
+    async def _declare(self, name: str, **fields: Any) -> common_pb2.Declaration:
+        request = cluster_pb2.DeclareStateRequest(
+            declaration=common_pb2.Declaration(keyspace=self._name, name=name, **fields))
+        reply = await self._api.call(
+            "Cluster/DeclareState", request, cluster_pb2.DeclareStateResponse, writes=True)
+        self._api.connection.saw(revision=reply.revision)
+        return reply.declaration

@@ -7,7 +7,7 @@ from ._topology import Layout, Span
 from ._wire import VARINT, tag
 from .v1 import state_pb2 as pb
 
-_MAX_MUTATIONS = 10_000
+MAX_MUTATIONS = 10_000
 _MAX_BYTES = 15 << 20
 _MUTATION = tag(pb.WriteRequest.MUTATIONS_FIELD_NUMBER)
 
@@ -26,6 +26,7 @@ class Content:
     common: bytes = b""
     indivisible: bool = False
     condition_groups: list[int] = field(default_factory=list)
+    ordinals: list[int] | None = None  # of the mutations to send, if an owner skips some
 
 
 class Part:
@@ -54,23 +55,24 @@ class Part:
 
 def _home(content: Content, layout: Layout) -> tuple[Span, bool]:
     """Return the shard of the lowest key group, and whether any lies beyond it."""
-    groups = content.groups + content.condition_groups
+    sent = content.groups if content.ordinals is None else [content.groups[n] for n in content.ordinals]
+    groups = sent + content.condition_groups
     span = layout.find(min(groups))
     return span, max(groups) >= span.hi
 
 
 def cut(content: Content, layout: Layout) -> list[Part]:
-    ordinals = range(len(content.mutations))
+    ordinals = list(range(len(content.mutations))) if content.ordinals is None else content.ordinals
     if content.indivisible and (ordinals or content.condition_groups):
         span, divided = _home(content, layout)
         if divided:
             raise from_detail(DIVIDED)
-        parts = [Part(content, span, list(ordinals))]
+        parts = [Part(content, span, ordinals)]
     else:
         parts = [Part(content, *share) for share in layout.divide(content.groups, ordinals)]
     for part in parts:
-        if len(part.ordinals) > _MAX_MUTATIONS or len(part.encoded) > _MAX_BYTES:
+        if len(part.ordinals) > MAX_MUTATIONS or len(part.encoded) > _MAX_BYTES:
             raise Error("too_large", f"it has {len(part.ordinals)} mutations and {len(part.encoded)} bytes "
-                        f"for one shard, which takes {_MAX_MUTATIONS} mutations and 8 MiB of keys and "
+                        f"for one shard, which takes {MAX_MUTATIONS} mutations and 8 MiB of keys and "
                         "values at once; use smaller batches", "batch")
     return parts

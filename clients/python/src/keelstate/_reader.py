@@ -3,6 +3,7 @@
 import time
 from collections.abc import Iterator
 from functools import partial
+from typing import Any
 
 import grpc
 
@@ -40,6 +41,21 @@ class _Request:
         self.failure: common_pb2.ErrorDetail | None = None
         self.flight: tuple[Pipe, int] | None = None
         self.done = Signal()
+        self._call: Any = None
+        self._cancelled = False
+
+    def follow(self, call: Any) -> pb.ReadResult:
+        """Wait for a unary call, unless the request is cancelled."""
+        self._call = call
+        if self._cancelled:
+            call.cancel()
+        result: pb.ReadResult = call.result()
+        return result
+
+    def cancel(self) -> None:
+        self._cancelled = True
+        if self._call is not None:
+            self._call.cancel()
 
     def answer(self, result: pb.ReadResult | None, failure: common_pb2.ErrorDetail | None) -> None:
         self.result, self.failure, self.flight = result, failure, None
@@ -124,7 +140,7 @@ class Read:
         return requests
 
     async def _exchange(self, requests: list[_Request], deadline: float) -> None:
-        router = self._router
+        router, abandoned = self._router, False
         try:
             with router.lock:
                 if router.closed:
@@ -142,13 +158,22 @@ class Read:
                 patience = 0 if request.route.node in silent else ATTEMPT_SECONDS + self._wait_ms / 1000
                 if not await self._waiter.wait(request.done, min(time.monotonic() + patience, deadline)):
                     silent.add(request.route.node)
+        except GeneratorExit:
+            abandoned = True  # maybe by the garbage collector, in a thread that holds the lock
+            raise
         finally:
-            with router.lock:
-                for request in requests:
-                    if request.flight:
-                        request.flight[0].drop(request.flight[1])
-                    if not request.done.is_set:
-                        request.answer(None, refusal("deadline", f"{request.route.address} does not answer"))
+            if not abandoned:
+                self._give_up(requests)
+            for request in requests:
+                request.cancel()
+
+    def _give_up(self, requests: list[_Request]) -> None:
+        with self._router.lock:
+            for request in requests:
+                if request.flight:
+                    request.flight[0].drop(request.flight[1])
+                if not request.done.is_set:
+                    request.answer(None, refusal("deadline", f"{request.route.address} does not answer"))
 
     def _call(self, request: _Request) -> None:
         connection, result, failure = self._router.connection, None, None
@@ -157,11 +182,11 @@ class Read:
             with using_grpc():
                 attempt = connection.attempt(ATTEMPT_SECONDS + self._wait_ms / 1000, request.route.address)
                 try:
-                    result = attempt.call("State/Read", message, pb.ReadResult)
+                    result = request.follow(attempt.begin("State/Read", message, pb.ReadResult))
                 except grpc.RpcError as e:
                     failure = connection.explain(e, attempt)
                     result = pb.ReadResult()  # the failure is this request's own
-        except (Error, ValueError) as e:
+        except (Error, ValueError, grpc.FutureCancelledError) as e:
             failure = refusal("closed", str(e))
         with self._router.lock:
             if not request.done.is_set:

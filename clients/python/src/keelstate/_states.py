@@ -5,7 +5,7 @@ import reprlib
 from collections.abc import AsyncGenerator, Callable, Iterable, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass
-from datetime import datetime, timedelta, timezone
+from datetime import datetime
 from typing import Any, Generic, Self, TypeVar
 
 from ._api import Api
@@ -15,6 +15,7 @@ from ._errors import Error, PreconditionFailed, invalid
 from ._keygroups import key_hashes
 from ._operations import Mutations, Query
 from ._scan import scan
+from ._times import event_time_ms
 from ._wire import fields, messages
 from .v1 import state_pb2 as pb
 
@@ -24,14 +25,7 @@ V = TypeVar("V")  # value or element
 R = TypeVar("R")  # result of a read
 T = TypeVar("T")
 
-_EPOCH = datetime.fromtimestamp(0, timezone.utc)
 _LARGEST_PAGE = {"limit": 10_000, "page_bytes": 4 << 20}
-
-
-def event_time_ms(when: datetime) -> int:
-    if not isinstance(when, datetime) or when.utcoffset() is None or when < _EPOCH:
-        raise invalid("use a datetime with a time zone, from 1970", "event_time")
-    return (when - _EPOCH) // timedelta(milliseconds=1)
 
 
 def _namespace(name: str | bytes | None) -> pb.Namespace | None:
@@ -50,7 +44,7 @@ def several(items: Iterable[V]) -> Iterable[V]:
     return items
 
 
-def _columns(rows: Iterable[Any], *names: str) -> Sequence[Sequence[Any]]:
+def columns(rows: Iterable[Any], *names: str) -> Sequence[Sequence[Any]]:
     rows = list(rows.items() if isinstance(rows, Mapping) else several(rows))
     kinds = set(map(type, rows))
     if not all(issubclass(kind, (tuple, list)) for kind in kinds) or set(map(len, rows)) - {len(names)}:
@@ -128,19 +122,19 @@ class StateCore(Generic[K, V, R]):
         return pb.Query(kind=kind, **self._cell(key), **more)
 
     def _for_keys(self, template: pb.Mutation | pb.Query, keys: Sequence[K],
-                  *columns: list[bytes]) -> tuple[list[bytes], list[int]]:
-        """Return the template with each key and its fields in `columns`, and the hashes of the keys."""
+                  *more: list[bytes]) -> tuple[list[bytes], list[int]]:
+        """Return the template with each key and its fields in `more`, and the hashes of the keys."""
         encoded = self._keys._encode_all(keys)
-        return (messages(template.SerializeToString(), fields(template.KEY_FIELD_NUMBER, encoded), *columns),
+        return (messages(template.SerializeToString(), fields(template.KEY_FIELD_NUMBER, encoded), *more),
                 key_hashes(self._keys.type_name).of_all(encoded))
 
-    def _mutations(self, op: pb.MutationOp, keys: Sequence[K], *columns: list[bytes]) -> Mutations:
+    def _mutations(self, op: pb.MutationOp, keys: Sequence[K], *more: list[bytes]) -> Mutations:
         template = pb.Mutation(
             op=op, state=self._id, namespace=self._namespace, event_time_ms=self._event_time_ms)
-        return Mutations(*self._for_keys(template, keys, *columns))
+        return Mutations(*self._for_keys(template, keys, *more))
 
     def _value_mutations(self, op: pb.MutationOp, field: int, pairs: Iterable[Any]) -> Mutations:
-        keys, values = _columns(pairs, "key", "value")
+        keys, values = columns(pairs, "key", "value")
         return self._mutations(op, keys, fields(field, self._values._encode_all(values)))
 
     def _queries(self, kind: pb.QueryKind, keys: Sequence[K], decode: Callable[[list[pb.Answer]], T],
@@ -309,7 +303,7 @@ class MapCore(StateCore[K, V, tuple[U, V | None]], Generic[K, U, V]):
 
     def put_many_op(self, triples: Iterable[tuple[K, U, V | None]]) -> Mutations:
         """Put one entry for each triple of key, user key and value."""
-        keys, user_keys, values = _columns(triples, "key", "user key", "value")
+        keys, user_keys, values = columns(triples, "key", "user key", "value")
         present = iter(fields(
             pb.MapEntry.VALUE_FIELD_NUMBER, self._values._encode_all([v for v in values if v is not None])))
         null = pb.MapEntry(null=True).SerializeToString()

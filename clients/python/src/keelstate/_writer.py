@@ -134,10 +134,12 @@ class Writer:
                 if write.lane is not None:
                     write.lane.withdraw(write)
 
-    async def flush(self, deadline: float) -> None:
-        """Wait until every batch that was started so far is resolved, whatever its result."""
+    async def flush(self, deadline: float, groups: range | None = None) -> None:
+        """Wait until the batches so far are resolved: all, or those that are open at shards of `groups`."""
         with self._router.lock:
-            flights = list(self._flights)
+            flights = [flight for flight in self._flights if groups is None or any(
+                write.lane and write.lane.span.lo < groups.stop and groups.start < write.lane.span.hi
+                for write in flight.writes)]
         for flight in flights:
             if not await self._waiter.wait(flight.done, deadline):
                 raise Error("deadline", "the timeout passed while earlier writes were open; "

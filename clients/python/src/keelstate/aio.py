@@ -16,20 +16,25 @@ from ._broadcast import BroadcastCore, Update
 from ._client import connect
 from ._codecs import Codec
 from ._errors import Error
+from ._groups import share
 from ._join import JoinCore, JoinerCore, JoinRow, L
 from ._joinsend import JoinRecord
-from ._keyspace import TTL, KeyspaceCore
+from ._keyspace import TTL, Feed, KeyspaceCore
 from ._mirror import MirrorCore
 from ._operatorlist import OperatorListCore, open_operator_list
+from ._ownedbatch import OwnedBatchCore, flush_owner
+from ._owner import GroupOwner, JobCore, OwnerCore
 from ._readbatch import ReadBatchCore
 from ._states import (
     AppendingCore, Item, K, KeyItem, ListCore, MapCore, R, ScanItem, SingleCore, StateCore, U, V, ValueCore)
+from ._timers import Timer, TimersCore
 from ._waiting import LoopWaiter, each_async
 from .v1 import nonkeyed_pb2, state_pb2
 
 __all__ = [
     "Client", "Keyspace", "Value", "List", "Map", "Fold", "Join", "Joiner",
     "Batch", "Pending", "ReadBatch", "Broadcast", "Mirror", "OperatorList",
+    "Job", "Owner", "OwnedBatch", "EventTimers", "ProcessingTimers",
 ]
 
 
@@ -142,30 +147,104 @@ class Join(JoinCore[K, L, R]):
         await self._recover(emit)
 
 
+class _Timers(TimersCore[K]):
+    async def set(self, key: K, time: datetime) -> None:
+        await self._state._write(self.set_op(key, time))
+
+    async def delete(self, key: K, time: datetime) -> None:
+        await self._state._write(self.delete_op(key, time))
+
+    async def consume(self, timer: Timer[K]) -> bool:
+        return await self._consume(timer)
+
+    def scan(self, *, key_groups: range | None = None,
+             limit: int | None = None) -> AsyncGenerator[Timer[K], None]:
+        return each_async(self._scan(key_groups, limit))
+
+
+class EventTimers(_Timers[K]):
+    """Timers that are due when a worker's watermark reaches them."""
+
+    async def due(self, watermark: datetime, *, key_groups: range | None = None,
+                  limit: int = 1000) -> list[Timer[K]]:
+        return await self._due_by(watermark, key_groups, limit)
+
+
+class ProcessingTimers(_Timers[K]):
+    """Timers that are due when their shard's clock reaches them."""
+
+    async def due(self, *, key_groups: range | None = None, limit: int = 1000,
+                  timeout: float | None = None) -> list[Timer[K]]:
+        return await self._due_within(timeout, key_groups, limit)
+
+
+class Owner(OwnerCore[K]):
+    """A worker's hold on some key groups of a job. Its batches raise Fenced once another has any of them."""
+
+    def batch(self) -> "OwnedBatch":
+        return OwnedBatch(self)
+
+    async def flush(self) -> None:
+        await flush_owner(self)
+
+    async def reload(self) -> None:
+        await self._reload()
+
+
+class Job(JobCore[K]):
+    """Has an owner and a source position for each key group."""
+
+    async def acquire(self, key_groups: range | None = None, *, label: str = "") -> Owner[K]:
+        return await self._acquire(Owner, key_groups, label)
+
+    async def acquire_share(self, worker: int, workers: int) -> Owner[K]:
+        return await self._acquire_share(Owner, worker, workers)
+
+    async def owners(self, key_groups: range | None = None) -> list[GroupOwner]:
+        return await self._owners(key_groups)
+
+
 class Keyspace(KeyspaceCore[K]):
     """States with one key type. Each method opens a state, and declares it if it is new."""
 
-    async def value(self, name: str, values: Codec[V], *, ttl: TTL | None = None) -> Value[K, V]:
-        return Value(*await self._value(name, values, ttl), values, values)
+    async def value(self, name: str, values: Codec[V], *, ttl: TTL | None = None,
+                    feed: Feed | None = None) -> Value[K, V]:
+        return Value(*await self._value(name, values, ttl, feed), values, values)
 
-    async def list(self, name: str, elements: Codec[V], *, ttl: TTL | None = None) -> List[K, V]:
-        return List(*await self._list(name, elements, ttl), elements)
+    async def list(self, name: str, elements: Codec[V], *, ttl: TTL | None = None,
+                   feed: Feed | None = None) -> List[K, V]:
+        return List(*await self._list(name, elements, ttl, feed), elements)
 
-    async def map(self, name: str, user_keys: Codec[U], values: Codec[V], *,
-                  ttl: TTL | None = None) -> Map[K, U, V]:
-        return Map(*await self._map(name, user_keys, values, ttl), user_keys, values)
+    async def map(self, name: str, user_keys: Codec[U], values: Codec[V], *, ttl: TTL | None = None,
+                  feed: Feed | None = None) -> Map[K, U, V]:
+        return Map(*await self._map(name, user_keys, values, ttl, feed), user_keys, values)
 
-    async def reducing(self, name: str, function: str, elements: Codec[V], *,
-                       ttl: TTL | None = None) -> Fold[K, V, V]:
-        return Fold(*await self._reducing(name, function, elements, ttl), elements, elements)
+    async def reducing(self, name: str, function: str, elements: Codec[V], *, ttl: TTL | None = None,
+                       feed: Feed | None = None) -> Fold[K, V, V]:
+        return Fold(*await self._reducing(name, function, elements, ttl, feed), elements, elements)
 
     async def aggregating(self, name: str, function: str, elements: Codec[V], result: Codec[R], *,
-                          ttl: TTL | None = None) -> Fold[K, V, R]:
-        return Fold(*await self._aggregating(name, function, elements, result, ttl), elements, result)
+                          ttl: TTL | None = None, feed: Feed | None = None) -> Fold[K, V, R]:
+        return Fold(*await self._aggregating(name, function, elements, result, ttl, feed), elements, result)
+
+    async def job(self, name: str) -> Job[K]:
+        return Job(*await self._job(name))
+
+    async def event_timers(self, name: str) -> EventTimers[K]:
+        return EventTimers(*await self._event_timers(name))
+
+    async def processing_timers(self, name: str) -> ProcessingTimers[K]:
+        return ProcessingTimers(*await self._processing_timers(name))
 
     async def join(self, name: str, kind: str, left: Codec[L], right: Codec[R], *,
                    ttl: TTL | None = None) -> Join[K, L, R]:
         return Join(await self._join(name, kind, left, right, ttl), self._name, kind, left, right)
+
+    async def remove_feed(self, name: str) -> None:
+        await self._remove_feed(name)
+
+    async def watermark(self) -> datetime | None:
+        return await self._watermark()
 
     async def key_group(self, key: K) -> int:
         return await self._key_group(key)
@@ -248,10 +327,14 @@ class Pending(PendingCore):
 
 class Batch(BatchCore):
     async def start(self) -> Pending:
-        return Pending(self._api, await self._start())
+        return Pending(self, await self._start())
 
     async def commit(self) -> Result:
         return await self._commit()
+
+
+class OwnedBatch(OwnedBatchCore, Batch):
+    """A batch of an Owner. Its mutations must be in the owner's key groups."""
 
 
 class ReadBatch(ReadBatchCore):
@@ -292,6 +375,9 @@ class Client:
 
     async def key_groups(self) -> int:
         return await self._api.key_groups()
+
+    async def share(self, worker: int, workers: int) -> range:
+        return await share(self._api, worker, workers)
 
     async def close(self) -> None:
         await asyncio.to_thread(self._api.close)

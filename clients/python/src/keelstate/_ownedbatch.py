@@ -1,0 +1,133 @@
+"""The batches of an owner, which carry its token and move its positions."""
+
+import dataclasses
+import reprlib
+from collections.abc import Iterable
+from typing import Any, Self
+
+from ._batch import BatchCore, Result
+from ._era import Era
+from ._errors import Error, OutcomeUnknown, PositionMismatch, invalid
+from ._operations import Mutations
+from ._owner import OwnerCore, check_partition
+from ._positions import Position, check_size
+from ._progress import Move, Source
+from ._writer import Flight
+from .v1 import state_pb2 as pb
+
+_MAX_OFFSET = (1 << 64) - 2
+# Callers answer these by sending the batch again.
+_TRY_AGAIN = ("precondition_failed", "session_ended")
+
+
+def _bad_offset(offset: object) -> Error:
+    return invalid(f"use an int from 0 to {_MAX_OFFSET}, not {reprlib.repr(offset)}", "offset")
+
+
+class OwnedBatchCore(BatchCore):
+    """A batch that applies only while its owner has the key groups of all its mutations."""
+
+    def __init__(self, owner: OwnerCore[Any]) -> None:
+        super().__init__(owner._api)
+        self._owner, self._source = owner, Source()
+        self._step = 0  # the owner's newest when this was sent
+        self._move: Move | None = None
+
+    def record(self, partition: str, offset: int, *mutations: pb.Mutation | Mutations) -> Self:
+        """Append the mutations that one record of the source causes, and move the position past it.
+
+        A key group that has the record already does not get them again. The offsets of a partition must
+        ascend from batch to batch, and all mutations of a record belong in one batch.
+        """
+        if type(offset) is not int or not 0 <= offset <= _MAX_OFFSET:
+            raise _bad_offset(offset)
+        added = self._add_records(partition, offset, offset, mutations)
+        self._source.records += [(partition, offset)] * added
+        return self
+
+    def record_many(self, partition: str, offsets: Iterable[int], *mutations: Mutations) -> Self:
+        """Append many records. Each result of a *_many_op method has one mutation for each offset."""
+        if not isinstance(offsets, Iterable):
+            raise invalid(f"use a list or range of offsets, not {reprlib.repr(offsets)}", "offsets")
+        offsets = list(offsets)
+        if offsets and (set(map(type, offsets)) != {int} or min(offsets) < 0 or max(offsets) > _MAX_OFFSET):
+            raise _bad_offset(next(o for o in offsets if type(o) is not int or not 0 <= o <= _MAX_OFFSET))
+        if not all(isinstance(many, Mutations) and len(many) == len(offsets) for many in mutations):
+            raise invalid(f"use results of *_many_op methods that each have {len(offsets)} mutations, "
+                          "one for each offset", "mutations")
+        if offsets:
+            self._add_records(partition, min(offsets), max(offsets), mutations)
+            self._source.records += [(partition, offset) for offset in offsets] * len(mutations)
+        return self
+
+    def set_position(self, position: bytes) -> Self:
+        """Store up to 4 KiB in the key groups of the mutations, for a job that does not use record."""
+        self._check_unsent()
+        if not isinstance(position, (bytes, bytearray)):
+            raise invalid(f"use bytes, not {reprlib.repr(position)}", "position")
+        check_size(position)
+        self._source.position = Position(bytes(position))
+        return self
+
+    def _add_records(self, partition: str, lowest: int, highest: int,
+                     mutations: Iterable[pb.Mutation | Mutations]) -> int:
+        """Return how many mutations were added. The caller appends their records."""
+        source, before = self._source, len(self._mutations)
+        if type(partition) is not str or partition not in source.next:
+            check_partition(partition)
+        self.add(*mutations)
+        source.first[partition] = min(lowest, source.first.get(partition, lowest))
+        source.next[partition] = max(highest + 1, source.next.get(partition, 0))
+        source.records += [None] * (before - len(source.records))
+        return len(self._mutations) - before
+
+    async def _send(self, era: Era, deadline: float) -> Flight:
+        owner, api = self._owner, self._api
+        moves = bool(self._source.next or self._source.position)
+        try:
+            async with owner._turns.take(deadline, "an earlier batch of the owner"):
+                with api.connection.eras.writing(era):
+                    content = await self._content(deadline)
+                    with owner._lock:
+                        owner._check_usable()
+                        content, self._move = owner._progress.plan(
+                            content, self._source, owner._claim(owner._step + 1))
+                        if moves := self._move is not None:
+                            owner._step, owner._latest = owner._step + 1, self._move
+                        self._step = owner._step
+                    return await api.writer.start(content, era, deadline)
+        except BaseException as e:  # at once, so that no batch passes one that was never sent
+            with owner._lock:
+                raise owner._fail(e, lost=moves)
+
+    async def _outcome(self, flight: Flight, deadline: float) -> Result:
+        try:
+            return self._without_idle(await super()._outcome(flight, deadline))
+        except Error as e:
+            errors = [part.error for part in e.result.parts] if e.result else [None]
+            e.result = e.result and self._without_idle(e.result)
+            for error in (e, *errors):
+                if error and error.reason != "precondition_failed" and (error.ordinal or 0) >= len(self):
+                    error.ordinal = None
+            unchanged = all(error and error.reason in _TRY_AGAIN and not isinstance(error, OutcomeUnknown)
+                            for error in errors)
+            owner = self._owner
+            with owner._lock:
+                if unchanged and self._move and owner._latest is self._move:
+                    owner._progress.undo(self._move)
+                    owner._latest = self._move = None
+                lost = self._move is not None or isinstance(e, PositionMismatch)
+                raise owner._fail(e, lost and self._step >= owner._loaded_at)
+
+    def _without_idle(self, result: Result) -> Result:
+        """Leave out the mutations that advance idle key groups, which the caller has not given."""
+        given = len(self)
+        return Result([dataclasses.replace(part, ordinals=[n for n in part.ordinals if n < given])
+                       for part in result.parts])
+
+
+async def flush_owner(owner: OwnerCore[Any]) -> None:
+    for groups in owner._slices():
+        batch = OwnedBatchCore(owner).add(*map(owner.advance_op, groups))
+        batch._source.flush = True
+        await batch._commit()
