@@ -20,12 +20,13 @@ from .v1.common_pb2 import OUTCOME_NOT_APPLIED, ErrorDetail
 _WINDOW = 512  # below the number of records that a shard keeps of a session
 _MAX_INTERNAL = 3  # the next node may fail at the same request
 _LEADER_GRACE_SECONDS = 0.5
+_RAMP_START = 4
 _FINAL = frozenset((
     "precondition_failed", "invalid_argument", "too_large", "undeclared_state", "wrong_kind", "out_of_range",
     "conflict", "not_found", "unsupported", "rolled_back", "session_forgotten_number", "permission_denied",
-    "fenced", "position_mismatch"))
+    "fenced", "position_mismatch", "quota_exceeded"))
 # The shard does not look up its record for these, so an earlier attempt may have been applied.
-_UNRECORDED = ("permission_denied", "undeclared_state", "rolled_back")
+_UNRECORDED = ("permission_denied", "undeclared_state", "rolled_back", "quota_exceeded")
 
 
 class Write:
@@ -68,6 +69,9 @@ class Lane:
         self._on_pause, self._on_session_end = on_pause, on_session_end
         self._passed = 0  # how many writes of the window were sent since the last pause
         self._in_flight = 0
+        # After a refusal by a quota, most of a whole window would be refused again. So only this many
+        # are in flight, and one more with each success, until none is held back. 0 is no limit.
+        self._ramp = 0
         self._broken = False
         self._route: Route | None = None  # of all attempts in flight
         self._progress = 0.0
@@ -80,11 +84,13 @@ class Lane:
         """Send what may be sent, or start the pause of a broken lane."""
         window = self.window
         while not self._broken and self._passed < min(len(window), _WINDOW):
-            if self._passed and window[self._passed - 1].gate:
+            if self._passed and window[self._passed - 1].gate or 0 < self._ramp <= self._in_flight:
                 break
             if not window[self._passed].resolved:
                 self._send(self._passed)
             self._passed += 1
+        if not self._broken and self._passed >= len(window):
+            self._ramp = 0
         if self._broken and not self._in_flight and self.resume_at is None:
             self.resume_at = time.monotonic() + self.pace.next()
             self._on_pause()
@@ -126,6 +132,7 @@ class Lane:
         elif result is not None:
             self._router.answered(route)
             write.token = result.token
+            self._ramp += self._ramp > 0
             self._decided(write, None, False)
         self.pump()
 
@@ -145,6 +152,8 @@ class Lane:
             self._resolve(write, why, unknown or write.maybe)
         else:
             write.maybe |= unknown
+            if (why.reason, why.field) == ("overloaded", "quota"):
+                self._ramp = _RAMP_START
             self._break(route, why)
 
     def _break(self, route: Route, why: ErrorDetail) -> None:
