@@ -1,4 +1,4 @@
-"""Stands between the client and its write streams to real nodes."""
+"""Stands between the client and its streams to real nodes."""
 
 import queue
 import threading
@@ -16,6 +16,28 @@ PASS, LOSE_REQUEST, LOSE_ANSWER = "pass", "lose the request", "lose the answer"
 
 def refusal(reason, **fields):
     return common_pb2.ErrorDetail(reason=reason, outcome=common_pb2.OUTCOME_NOT_APPLIED, **fields)
+
+
+def break_scans_after_a_page(items):
+    """Return a context in which the stream of each scan fails after so many items."""
+    stream = Attempt.stream
+
+    class OnePage:
+        def __init__(self, call):
+            self.call, self.cancel, self.cancelled, self.read = call, call.cancel, call.cancelled, False
+
+        def __next__(self):
+            if self.read:
+                self.cancel()
+                raise self.call  # it is a grpc.RpcError
+            self.read = True
+            return next(self.call)
+
+    def short(attempt, method, request, reply):
+        request.page_items = items
+        return OnePage(stream(attempt, method, request, reply))
+
+    return mock.patch.object(Attempt, "stream", short)
 
 
 class Tap:

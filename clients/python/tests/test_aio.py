@@ -3,6 +3,7 @@ import inspect
 import io
 import unittest
 from contextlib import aclosing, redirect_stdout
+from datetime import datetime, timezone
 from pathlib import Path
 
 import keelstate
@@ -34,7 +35,34 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
                 exec(block.split("```")[0].replace("127.0.0.1:7401", ENDPOINTS[0]), scope)
         self.assertEqual(out.getvalue().splitlines(), [
             "100 [100, None]", "ada 100", "order-1 book None False", "order-1 book None True",
-            "order-1 book 1299 False", "[17]", "100"])
+            "order-1 book 1299 False", "[17]", "3 [5, 6]", "ada 2026-01-01 12:00:00+00:00",
+            "[(20, 102)]", "put ada tea 2", "100"])
+
+    async def test_a_job_with_timers_ranges_and_a_feed(self):
+        stock = await self.space.map("m", INT64, INT64, feed=keelstate.Feed())
+        timers, job = await self.space.processing_timers("t"), await self.space.job("j")
+        owner = await job.acquire_share(0, 1)
+        await stock.put("k", 0, 0)
+
+        async def copy():
+            seen = []
+            async with aclosing(stock.watch(start="content")) as pages:
+                async for page in pages:
+                    if len(seen := seen + [change.user_key for change in page.changes]) == 3:
+                        return seen
+
+        copied, due, unwanted = map(asyncio.create_task, (copy(), timers.due(), timers.due()))
+        self.assertEqual(await timers.due(timeout=0.02), [])
+        unwanted.cancel()
+        batch = owner.batch().record("p", 0, stock.put_all_op("k", {1: 1, 2: 2}))
+        await (await batch.add(timers.set_op("k", datetime.now(timezone.utc))).start()).wait()
+        await owner.flush()
+        self.assertEqual((await copied, [await timers.consume(t) for t in await due]), ([0, 1, 2], [True]))
+        self.assertEqual([e async for e in stock.items("k", keelstate.Bounds(before=2), reverse=True)],
+                         [(1, 1), (0, 0)])
+        self.assertEqual((await job.acquire()).offset("p"), 1)
+        with self.assertRaises(keelstate.Fenced):
+            await owner.flush()
 
     async def test_keyed_state(self):
         value, log = await self.space.value("v", INT64), await self.space.list("l", INT64)

@@ -5,7 +5,7 @@ from collections import deque
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
-from keelstate import INT64, STRING, aio
+from keelstate import INT64, STRING, Feed, aio
 from support import CERTS_DIR, ENDPOINTS, ClusterTest
 
 KEYS = 4
@@ -52,6 +52,24 @@ class Failover(ClusterTest):
         for account in ACCOUNTS[:8]:
             self.assertEqual(order.get(account), list(range(1, started + 1)))
 
+    def job(self, client):
+        """Each round an owner appends a record to lists in all shards, and their feed brings it back."""
+        space = client.keyspace("failover", STRING)
+        rounds, log = space.reducing("rounds", "sum", INT64), space.list("fed", INT64, feed=Feed())
+        owner, offset = space.job("job").acquire(), 0
+        with closing(log.watch(start="content")) as pages:
+            while not rounds.get("stop"):
+                appends = log.add_many_op((account, offset) for account in ACCOUNTS)
+                pending, seen = owner.batch().record("p", offset, appends).start(), []
+                while len(seen) < len(ACCOUNTS):
+                    seen += [(change.key, change.value) for change in next(pages).changes]
+                self.assertCountEqual(seen, [(account, offset) for account in ACCOUNTS])
+                pending.wait()
+                offset += 1
+        owner.flush()
+        self.assertGreater(offset, 1)
+        self.assertEqual(space.job("job").acquire().offset("p"), offset)
+
     async def tasks(self):
         """Each round is written by several tasks, and then read, scanned and mirrored."""
         async with aio.Client(ENDPOINTS[0], certs_dir=CERTS_DIR, timeout=90) as client:
@@ -72,8 +90,9 @@ class Failover(ClusterTest):
     def test_every_write_is_applied_once(self):
         # Two threads share each client, and one client loses its only endpoint.
         clients = [self.connect(endpoint) for endpoint in ENDPOINTS] * 2
-        with ThreadPoolExecutor(len(clients) + 2) as pool:
-            others = [pool.submit(self.pipeline, self.connect()), pool.submit(asyncio.run, self.tasks())]
+        with ThreadPoolExecutor(len(clients) + 3) as pool:
+            others = [pool.submit(self.pipeline, self.connect()), pool.submit(asyncio.run, self.tasks()),
+                      pool.submit(self.job, self.connect())]
             list(pool.map(self.work, range(len(clients)), clients))
             for other in others:
                 other.result()

@@ -119,6 +119,28 @@ class Owners(JobTest):
         with self.fails("too_large", "position: .*short names"):
             owner.batch().record("p" * 4096, 0, owner.advance_op(group ^ 2)).commit()
 
+    def test_a_join_takes_each_record_once(self):
+        join, rows = self.space.join("j", "inner", STRING, INT64).namespace("n"), []
+        records = [join.left("k", "a"), join.right("k", 1), join.right("k", 2)]
+
+        def commit(owner, count):
+            batch, writes = owner.batch(), [join.prepare(record) for record in records[:count]]
+            for offset, write in enumerate(writes):
+                batch.record("p", offset, write.op)
+            batch.commit()
+            return writes
+
+        commit(self.job.acquire(), 2)  # it ends before it delivers
+        owner, group = self.job.acquire(), self.space.key_group("k")
+        join.recover(rows.append, key_groups=range(group))
+        self.assertEqual(rows, [])
+        join.recover(rows.append, key_groups=owner.key_groups)
+        join.deliver(rows.append, *commit(owner, 3))
+        self.assertEqual([(row.left, row.right) for row in rows], [("a", 1), ("a", 2)])
+        join.recover(self.fail)
+        with self.fails("invalid_argument", "writes: .*prepare", InvalidArgument):
+            join.deliver(rows.append, records[0])
+
     def test_bad_input(self):
         owner = self.job.acquire_share(0, 2)
         mine, other = (next(key for key in KEYS if owner.owns(key) == owned) for owned in (True, False))

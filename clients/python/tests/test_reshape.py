@@ -1,16 +1,14 @@
 """Splits, merges and rollbacks while batches are open or a scan is under way."""
 
 import json
-from unittest import mock
 
 from keelstate import INT64, InvalidArgument, OutcomeUnknown
-from keelstate._connection import Attempt
 from keelstate._parts import Content, cut
 from keelstate._topology import Layout, Span
 from keelstate.v1 import jobs_pb2
 from keelstate.v1 import state_pb2 as pb
 from support import NodeTest, until
-from tap import LOSE_ANSWER, LOSE_REQUEST, PASS, Tap
+from tap import LOSE_ANSWER, LOSE_REQUEST, PASS, Tap, break_scans_after_a_page
 
 KEYS = [f"key {n}" for n in range(40)]
 
@@ -127,30 +125,10 @@ class Reshape(NodeTest):
         idle.batch().add(self.sums.add_op("idle", 10)).commit()
         self.assertEqual({item.key: item.value for item in self.sums.scan()}, {"idle": 11, "late": 2})
 
-    def break_scans_after_a_page(self):
-        stream = Attempt.stream
-
-        class OnePage:
-            def __init__(self, call):
-                self.call, self.cancel, self.cancelled, self.read = call, call.cancel, call.cancelled, False
-
-            def __next__(self):
-                if self.read:
-                    self.cancel()
-                    raise self.call  # it is a grpc.RpcError
-                self.read = True
-                return next(self.call)
-
-        def short(attempt, method, request, reply):
-            request.page_items = 3
-            return OnePage(stream(attempt, method, request, reply))
-
-        self.enterContext(mock.patch.object(Attempt, "stream", short))
-
     def test_a_scan_resumes_across_splits_and_merges(self):
         self.client.batch().add(self.order.add_many_op((key, n) for key in KEYS for n in (1, 2))).commit()
         expected = list(self.order.scan())
-        self.break_scans_after_a_page()
+        self.enterContext(break_scans_after_a_page(3))
         scan = self.order.scan(limit=len(expected) - 1)
         found = [next(scan) for _ in range(31)]
         self.assertIn(found[-1].key_group, range(32, 64))  # beyond the left half of the split

@@ -9,11 +9,14 @@ from ._codecs import BOOL, BYTES, FLOAT64, INT32, INT64, JSON, RAW_JSON, STRING,
 from ._errors import (
     CursorExpired, Error, Fenced, InvalidArgument, OutcomeUnknown, PartlyApplied, PositionMismatch,
     PreconditionFailed, QuotaExceeded)
+from ._feed import Change, FeedPage
 from ._join import JoinDecodeError, JoinRow
 from ._joinsend import JoinRecord, JoinRefused
+from ._joinwrite import JoinWrite
 from ._keyspace import TTL, Feed
 from ._operations import Mutations, Query
 from ._owner import GroupOwner
+from ._ranges import Bounds
 from ._readbatch import Answer
 from ._states import Item, KeyItem, ScanItem
 from ._timers import Timer
@@ -24,7 +27,7 @@ __all__ = [
     "Batch", "Mutations", "Pending", "Result", "PartResult", "ReadBatch", "Query", "Answer",
     "Join", "Joiner", "JoinRecord", "JoinRow", "Broadcast", "Update", "Mirror", "OperatorList",
     "Job", "Owner", "OwnedBatch", "GroupOwner", "EventTimers", "ProcessingTimers", "Timer",
-    "Feed",
+    "Bounds", "Feed", "FeedPage", "Change", "JoinWrite",
     "Codec", "BOOL", "BYTES", "FLOAT64", "INT32", "INT64", "JSON", "RAW_JSON", "STRING", "tuple_of",
     "Error", "InvalidArgument", "OutcomeUnknown", "PartlyApplied", "PreconditionFailed",
     "JoinDecodeError", "JoinRefused", "Fenced", "PositionMismatch", "CursorExpired", "QuotaExceeded",

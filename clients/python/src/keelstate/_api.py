@@ -34,7 +34,7 @@ class Api:
         self.writer = Writer(self.router, self.sessions, waiter)
         # Each sends what a Joiner holds for a keyspace and era, so that no watermark overtakes it.
         self.before_watermark: dict[Callable[[], Awaitable[None]], tuple[str, Era]] = {}
-        self._key_types: dict[int, str] = {}
+        self.declarations: dict[int, common_pb2.Declaration] = {}  # as they were when last seen
 
     async def blocking(self, call: Callable[[], T]) -> T:
         self.connection.check_process()
@@ -44,20 +44,21 @@ class Api:
         return await self.blocking(lambda: self.connection.call(method, request, reply, writes=writes))
 
     def declared(self, declaration: common_pb2.Declaration) -> None:
-        self._key_types[declaration.id] = declaration.key_type
+        self.declarations[declaration.id] = declaration
 
     async def hashes(self, cells: Sequence[tuple[int, bytes]]) -> list[int]:
         """Return the hashes of keys, each given with its state."""
-        types = self._key_types
-        if any(state not in types for state, _ in cells):  # another client's handle has made it
+        known = self.declarations
+        if any(state not in known for state, _ in cells):  # another client's handle has made it
             request = cluster_pb2.ListStatesRequest(branched=True, jobs_and_timers=True)
             reply = await self.call("Cluster/ListStates", request, cluster_pb2.ListStatesResponse)
             self.connection.saw(revision=reply.revision)
             for declaration in reply.declarations:
                 self.declared(declaration)
-            if unknown := {state for state, _ in cells if state not in types}:
+            if unknown := {state for state, _ in cells if state not in known}:
                 raise Error("undeclared_state", f"no state has the id {min(unknown)}; open the state again")
-        return [key_hashes(types[state])[key] for state, key in cells]
+        hashes = {state: key_hashes(known[state].key_type) for state in {state for state, _ in cells}}
+        return [hashes[state][key] for state, key in cells]
 
     async def key_groups(self) -> int:
         return (await self.router.ready(self.waiter, self.connection.deadline())).layout.key_groups

@@ -1,7 +1,7 @@
 """The blocking client. Each method runs the logic that keelstate.aio awaits."""
 
 import os
-from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
+from collections.abc import Callable, Generator, Iterable, Mapping
 from datetime import datetime
 from typing import Self
 
@@ -10,14 +10,17 @@ from ._broadcast import BroadcastCore, Update
 from ._client import connect
 from ._codecs import Codec
 from ._errors import Error
+from ._feed import FeedPage, Start
 from ._groups import share
 from ._join import JoinCore, JoinerCore, JoinRow, L
 from ._joinsend import JoinRecord
+from ._joinwrite import JoinWrite, deliver, prepare
 from ._keyspace import TTL, Feed, KeyspaceCore
 from ._mirror import MirrorCore
 from ._operatorlist import OperatorListCore, open_operator_list
 from ._ownedbatch import OwnedBatchCore, flush_owner
 from ._owner import GroupOwner, JobCore, OwnerCore
+from ._ranges import Bounds
 from ._readbatch import ReadBatchCore
 from ._states import (
     AppendingCore, Item, K, KeyItem, ListCore, MapCore, R, ScanItem, SingleCore, StateCore, U, V, ValueCore)
@@ -53,6 +56,15 @@ class _Single(SingleCore[K, V, R], _State[K, V, R]):
     def get_many(self, keys: Iterable[K]) -> list[R | None]:
         """Read many keys. Each shard is read at its own instant, and large answers in parts."""
         return run(self._api.ask(self.get_many_op(keys)))
+
+    def watch(self, *, cursor: str | None = None, start: Start = "now",
+              key_groups: range | None = None) -> Generator[FeedPage[K, None, R], None, None]:
+        """Yield the pages of the change feed, of all namespaces, across failovers, splits and merges.
+
+        It continues after the `cursor` of a page. Without one it begins at `start`: "now" with an empty
+        page, "oldest" with what is retained, or "content" with what the state holds.
+        """
+        return each(self._watch(None, self._results, cursor, start, key_groups))
 
     def load(self, key: K) -> Item[R] | None:
         """Return the value with its version, for if_version."""
@@ -93,6 +105,25 @@ class List(ListCore[K, V], _Appending[K, V, V]):
         """
         return run(self._get(key))
 
+    def first(self, key: K, count: int) -> list[V]:
+        """Return the first elements, or all if there are fewer."""
+        return run(self._end(key, count, last=False))
+
+    def last(self, key: K, count: int) -> list[V]:
+        """Return the last elements in the list's order, or all if there are fewer."""
+        return run(self._end(key, count, last=True))
+
+    def drop_first(self, key: K, count: int) -> None:
+        run(self._write(self.drop_first_op(key, count)))
+
+    def keep_last(self, key: K, count: int) -> None:
+        run(self._write(self.keep_last_op(key, count)))
+
+    def watch(self, *, cursor: str | None = None, start: Start = "now",
+              key_groups: range | None = None) -> Generator[FeedPage[K, None, V], None, None]:
+        """Yield the pages of the change feed, as Value.watch does."""
+        return each(self._watch(None, self._values, cursor, start, key_groups))
+
     def update(self, key: K, elements: Iterable[V]) -> None:
         """Replace the list."""
         run(self._write(self.update_op(key, elements)))
@@ -117,9 +148,22 @@ class Map(MapCore[K, U, V], _State[K, V, tuple[U, V | None]]):
     def is_empty(self, key: K) -> bool:
         return run(self._api.ask(self._is_empty_op(key)))
 
-    def items(self, key: K) -> Iterator[tuple[U, V | None]]:
-        """Yield the entries in order. Each page of 10,000 entries or 4 MiB is from one instant."""
-        return each(self._items(key))
+    def items(self, key: K, bounds: Bounds[U] | None = None, *, reverse: bool = False,
+              limit: int | None = None) -> Generator[tuple[U, V | None], None, None]:
+        """Yield the entries in order. Bounds mean the same in both directions.
+
+        With only a key, each page of 10,000 entries or 4 MiB is from one instant. Otherwise all of it is,
+        unless a failover, split or merge interrupts it.
+        """
+        return each(self._items(key, bounds, reverse, limit))
+
+    def watch(self, *, cursor: str | None = None, start: Start = "now",
+              key_groups: range | None = None) -> Generator[FeedPage[K, U, V], None, None]:
+        """Yield the pages of the change feed, as Value.watch does."""
+        return each(self._watch(self._user_keys, self._values, cursor, start, key_groups))
+
+    def remove_range(self, key: K, bounds: Bounds[U]) -> None:
+        run(self._write(self.remove_range_op(key, bounds)))
 
     def put(self, key: K, user_key: U, value: V | None) -> None:
         run(self._write(self.put_op(key, user_key, value)))
@@ -153,9 +197,20 @@ class Join(JoinCore[K, L, R]):
         """Remove the records and undelivered rows of a key. It retracts nothing. Flush first."""
         run(self._state._write(self._state.clear_op(key)))
 
-    def recover(self, emit: Callable[[JoinRow[K, L, R]], object]) -> None:
-        """Deliver and remove the rows that crashed Joiners have left. No Joiner may run meanwhile."""
-        run(self._recover(emit))
+    def prepare(self, record: JoinRecord) -> JoinWrite:
+        """Return the write of a record for a batch of your own, such as an owner's."""
+        return prepare(self, record)
+
+    def deliver(self, emit: Callable[[JoinRow[K, L, R]], object], *writes: JoinWrite) -> None:
+        """Emit and then remove the rows of committed writes, in order. One that was not applied has none.
+
+        After an error call it again, which may repeat rows.
+        """
+        run(deliver(self, emit, writes))
+
+    def recover(self, emit: Callable[[JoinRow[K, L, R]], object], *, key_groups: range | None = None) -> None:
+        """Deliver and remove the rows that a crash has left. Nobody may join in the key groups meanwhile."""
+        run(self._recover(emit, key_groups))
 
 
 class _Timers(TimersCore[K]):

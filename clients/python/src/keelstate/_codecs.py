@@ -132,6 +132,10 @@ JSON: Codec[Any] = Codec("json", _encode_json, lambda data: json.loads(data.deco
 RAW_JSON = Codec("json", STRING.encode, STRING.decode)
 
 
+class TupleCodec(Codec[tuple[Any, ...]]):
+    fields: tuple[Codec[Any], ...]
+
+
 def tuple_of(*fields: Codec[Any]) -> Codec[tuple[Any, ...]]:
     """Return the codec of tuples with these fields."""
     for field in fields:
@@ -151,7 +155,9 @@ def tuple_of(*fields: Codec[Any]) -> Codec[tuple[Any, ...]]:
             raise ValueError("it is not a canonical tuple")
         return value
 
-    return Codec(f"tuple({','.join(names)})", encode, decode)
+    codec = TupleCodec(f"tuple({','.join(names)})", encode, decode)
+    codec.fields = fields
+    return codec
 
 
 def check_codecs(**arguments: object) -> None:

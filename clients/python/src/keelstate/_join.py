@@ -49,7 +49,7 @@ class JoinDecodeError(InvalidArgument):
     row: JoinRow[Any, bytes, bytes]
 
 
-def _page_key(ticket: Ticket, page: int) -> bytes:
+def page_key(ticket: Ticket, page: int) -> bytes:
     return _PAGE + ticket.name + page.to_bytes(4, "big")
 
 
@@ -85,6 +85,10 @@ class JoinCore(Generic[K, L, R]):
         handle._state = state
         return handle
 
+    def _check_record(self, record: JoinRecord) -> None:
+        if not isinstance(record, JoinRecord) or record._cell.state != self._state._id:
+            raise invalid("it is not of this join; make it with the join's left or right", "record")
+
     def _record(self, key: K, value: object, encoded: bytes, right: bool) -> JoinRecord:
         cell = pb.Mutation(**self._state._cell(key))
         for name, data, most in (("value", encoded, _MAX_RECORD_BYTES), ("key", cell.key, _MAX_NAME_BYTES),
@@ -118,8 +122,22 @@ class JoinCore(Generic[K, L, R]):
             ticket.row += 1
         return bool(page.more)
 
-    async def _recover(self, emit: Callable[[JoinRow[K, L, R]], object]) -> None:
-        async with aclosing(self._state._scan(lambda item: item, None, True, None)) as pages:
+    async def _emit_whole_page(
+            self, cell: pb.Mutation | pb.ScanItem, encoded: bytes,
+            emit: Callable[[JoinRow[K, L, R]], object]) -> tuple[bool, JoinDecodeError | None]:
+        """Say whether another page follows, and return the error of the first row that cannot be decoded."""
+        progress, undecoded = Ticket(b"", self._api.connection.eras.current, 0), None
+        while True:
+            before = progress.row
+            try:
+                return await self._emit_page(cell, encoded, progress, emit), undecoded
+            except JoinDecodeError as e:
+                if progress.row == before:  # it is emit's own
+                    raise
+                undecoded = undecoded or e
+
+    async def _recover(self, emit: Callable[[JoinRow[K, L, R]], object], key_groups: range | None) -> None:
+        async with aclosing(self._state._scan(lambda item: item, key_groups, True, None)) as pages:
             async for page in pages:
                 for item in page:
                     if item.entry.user_key.startswith(_PAGE):
@@ -127,16 +145,7 @@ class JoinCore(Generic[K, L, R]):
 
     async def _recover_page(self, item: pb.ScanItem, emit: Callable[[JoinRow[K, L, R]], object]) -> None:
         """Report the first row that cannot be decoded after the others are delivered."""
-        progress, undecoded = Ticket(b"", self._api.connection.eras.current, 0), None
-        while True:
-            before = progress.row
-            try:
-                await self._emit_page(item, item.entry.value, progress, emit)
-                break
-            except JoinDecodeError as e:
-                if progress.row == before:  # it is emit's own
-                    raise
-                undecoded = undecoded or e
+        _, undecoded = await self._emit_whole_page(item, item.entry.value, emit)
         state = self._state.namespace(namespace_of(item))
         await state._write(state.remove_op(state._keys.decode(item.key), item.entry.user_key))
         if undecoded:
@@ -171,8 +180,7 @@ class JoinerCore(Generic[K, L, R]):
         return max(self._due - time.monotonic(), 0) if self._buffer.keys else None
 
     async def _add(self, record: JoinRecord) -> None:
-        if not isinstance(record, JoinRecord) or record._cell.state != self._join._state._id:
-            raise invalid("it is not of this join; make it with the join's left or right", "record")
+        self._join._check_record(record)
         full = self._records >= self._max_records or self._bytes >= self._max_bytes
         if full or time.monotonic() >= self._due:
             await self._flush()
@@ -225,7 +233,7 @@ class JoinerCore(Generic[K, L, R]):
             queries = [pb.Query(
                 state=key.cell.state, kind=pb.QUERY_KIND_GET, key=key.cell.key,
                 namespace=key.cell.namespace if key.cell.HasField("namespace") else None,
-                user_key=_page_key(key.joined[0], key.joined[0].page)).SerializeToString() for key in keys]
+                user_key=page_key(key.joined[0], key.joined[0].page)).SerializeToString() for key in keys]
             hashes = await self._api.hashes([(key.cell.state, key.cell.key) for key in keys])
             read = await self._api.read_at(queries, hashes, self._api.connection.deadline())
             for key, answer in zip(keys, read.checked()):
@@ -253,7 +261,7 @@ class JoinerCore(Generic[K, L, R]):
         batch = BatchCore(self._api)
         for key in keys:
             ticket = key.joined[0]
-            if pages := [pb.MapEntry(user_key=_page_key(ticket, n)) for n in range(ticket.page)]:
+            if pages := [pb.MapEntry(user_key=page_key(ticket, n)) for n in range(ticket.page)]:
                 batch.add(key.mutation(op=pb.MUTATION_OP_MAP_REMOVE, entries=pages))
         if len(batch):
             await batch._commit()

@@ -13,7 +13,7 @@ from ._waiting import Turns
 from .v1 import state_pb2 as pb
 
 MAX_RECORDS = 4096
-_TICKET_BYTES = 16
+TICKET_BYTES = 16
 _ENTRY_FULL = "join_results"  # ends the field of a refusal for what all joins of one Raft entry write
 
 
@@ -94,7 +94,7 @@ class JoinBuffer:
         era, batch = self._api.connection.eras.current, BatchCore(self._api)
         for key in keys:
             if not key.ticket:
-                key.count, key.ticket = min(key.limit, len(key.records)), os.urandom(_TICKET_BYTES)
+                key.count, key.ticket = min(key.limit, len(key.records)), os.urandom(TICKET_BYTES)
             batch.add(key.mutation(op=pb.MUTATION_OP_JOIN, value=key.ticket,
                                    records=[record._wire for record in key.records[:key.count]]))
         try:

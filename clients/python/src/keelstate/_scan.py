@@ -20,34 +20,34 @@ from .v1 import state_pb2 as pb
 _SILENT = refusal("deadline", "the node has sent no page in time")
 
 
-class _Broken(Exception):
+class Broken(Exception):
     def __init__(self, why: common_pb2.ErrorDetail) -> None:
         self.why = why
 
 
-def _cursor_group(cursor: bytes, key_groups: int) -> int:
+def cursor_group(cursor: bytes, key_groups: int) -> int:
     """Version 1 of a cursor is the version, a tag, and a stored key, which starts with its group."""
     size = 1 if key_groups <= 128 else 2
     return int.from_bytes(cursor[2:2 + size], "big") if len(cursor) >= 2 + size and cursor[0] == 1 else -1
 
 
-def _stream(router: Router, route: Route, request: pb.ScanRequest) -> Generator[pb.ScanPage, None, None]:
+def stream(router: Router, route: Route, request: pb.ScanRequest) -> Generator[pb.ScanPage, None, None]:
     """Each page has the time of an attempt. What the consumer takes for its items does not count."""
     if not route.address:
-        raise _Broken(NO_REPLICA)
+        raise Broken(NO_REPLICA)
     with using_grpc():
         try:
             attempt = dataclasses.replace(router.connection.attempt(0, route.address), seconds=None)
-            stream = attempt.stream("State/Scan", request, pb.ScanPage)
+            call = attempt.stream("State/Scan", request, pb.ScanPage)
         except ValueError:  # gRPC's error for a closed channel
             raise closed() from None
         try:
             while True:
-                timer = threading.Timer(ATTEMPT_SECONDS, stream.cancel)
+                timer = threading.Timer(ATTEMPT_SECONDS, call.cancel)
                 timer.daemon = True
                 timer.start()
                 try:
-                    page = next(stream, None)
+                    page = next(call, None)
                 finally:
                     timer.cancel()
                 if page is None:
@@ -55,9 +55,9 @@ def _stream(router: Router, route: Route, request: pb.ScanRequest) -> Generator[
                 yield page
                 router.connection.check_process()
         except grpc.RpcError as e:
-            raise _Broken(_SILENT if stream.cancelled() else router.connection.explain(e, attempt)) from None
+            raise Broken(_SILENT if call.cancelled() else router.connection.explain(e, attempt)) from None
         finally:
-            stream.cancel()
+            call.cancel()
 
 
 def scan(router: Router, request: pb.ScanRequest, lo: int,
@@ -80,7 +80,7 @@ def scan(router: Router, request: pb.ScanRequest, lo: int,
             request.incarnation = route.incarnation
         complete = False
         try:
-            with closing(_stream(router, route, request)) as pages:
+            with closing(stream(router, route, request)) as pages:
                 for page in pages:
                     begun, complete, request.cursor = True, not page.cursor, page.cursor
                     era.saw(request.incarnation)
@@ -93,12 +93,12 @@ def scan(router: Router, request: pb.ScanRequest, lo: int,
                     yield page.items
                     pace, deadline = Pace(), connection.deadline()
             complete = True
-        except _Broken as broken:
+        except Broken as broken:
             why = broken.why
         if complete:
             lo, request.cursor, refusers = request.range.hi, b"", set()
             continue
-        if lo <= (group := _cursor_group(request.cursor, router.topology.layout.key_groups)) < hi:
+        if lo <= (group := cursor_group(request.cursor, router.topology.layout.key_groups)) < hi:
             lo = group
         with router.lock:
             router.failed(route, why, pace)

@@ -12,8 +12,11 @@ from ._api import Api
 from ._batch import commit_one_key
 from ._codecs import BYTES, STRING, Codec
 from ._errors import Error, PreconditionFailed, invalid
+from ._feed import FeedPage, Start, watch
+from ._feedreader import FeedReader
 from ._keygroups import key_hashes
 from ._operations import Mutations, Query
+from ._ranges import Bounds, check_limit, checked_count, key_range, read_range
 from ._scan import scan
 from ._times import event_time_ms
 from ._wire import fields, messages
@@ -148,6 +151,11 @@ class StateCore(Generic[K, V, R]):
     async def _write(self, mutation: pb.Mutation, *conditions: pb.Precondition) -> None:
         await commit_one_key(self._api, [mutation], conditions)
 
+    def _watch(self, user_keys: Codec[U] | None, values: Codec[T], cursor: str | None, start: Start,
+               key_groups: range | None) -> AsyncGenerator[Iterable[FeedPage[K, U, T]], None]:
+        reader = FeedReader(self._api, self._id, cursor, start, key_groups)
+        return watch(reader, self._keys, user_keys, values)
+
     def _scanned(self, entry: pb.MapEntry) -> R:
         raise NotImplementedError
 
@@ -165,8 +173,7 @@ class StateCore(Generic[K, V, R]):
         groups = range(count) if key_groups is None else key_groups
         if not isinstance(groups, range) or groups.step != 1 or not 0 <= groups.start <= groups.stop <= count:
             raise invalid(f"use a range(lo, hi) within range({count}), not {groups!r}", "key_groups")
-        if limit is not None and (type(limit) is not int or not 0 <= limit < 1 << 63):
-            raise invalid(f"use a number of items from 0, or None for all, not {limit!r}", "limit")
+        check_limit(limit)
         if limit == 0:
             return
         request = pb.ScanRequest(
@@ -253,6 +260,20 @@ class ListCore(AppendingCore[K, V, V]):
         encoded = [self._values.encode(e) for e in several(elements)]
         return self._mutation(pb.MUTATION_OP_LIST_UPDATE, key, elements=encoded)
 
+    def drop_first_op(self, key: K, count: int) -> pb.Mutation:
+        """Remove the first elements, or all if there are fewer. The count is at most 100,000."""
+        return self._mutation(pb.MUTATION_OP_LIST_DROP_FIRST, key, count=checked_count(count, trim=True))
+
+    def keep_last_op(self, key: K, count: int) -> pb.Mutation:
+        """Remove all but the last elements. The count is at most 100,000."""
+        return self._mutation(pb.MUTATION_OP_LIST_KEEP_LAST, key, count=checked_count(count, trim=True))
+
+    async def _end(self, key: K, count: int, last: bool) -> list[V]:
+        query = self._query(pb.QUERY_KIND_RANGE, key, reverse=last)
+        async with aclosing(read_range(self._api, query, checked_count(count))) as pages:
+            elements = [self._scanned(entry) async for page in pages for entry in page]
+        return elements[::-1] if last else elements
+
     async def _get(self, key: K) -> list[V]:
         deadline = self._api.connection.deadline()
         query = self._query(pb.QUERY_KIND_PAGE, key, **_LARGEST_PAGE)
@@ -317,6 +338,11 @@ class MapCore(StateCore[K, V, tuple[U, V | None]], Generic[K, U, V]):
         entries = [pb.MapEntry(user_key=self._user_keys.encode(user_key)) for user_key in user_keys]
         return self._mutation(pb.MUTATION_OP_MAP_REMOVE, key, entries=entries)
 
+    def remove_range_op(self, key: K, bounds: Bounds[U]) -> pb.Mutation:
+        """It takes about as long for any number of entries."""
+        selected = key_range(bounds, self._user_keys)
+        return self._mutation(pb.MUTATION_OP_MAP_REMOVE_RANGE, key, key_range=selected)
+
     def if_entry_absent(self, key: K, user_key: U) -> pb.Precondition:
         return self._condition(pb.PRECONDITION_KIND_ABSENT, key,
                                has_user_key=True, user_key=self._user_keys.encode(user_key))
@@ -336,7 +362,21 @@ class MapCore(StateCore[K, V, tuple[U, V | None]], Generic[K, U, V]):
         return self._queries(
             kind, [key], lambda answers: decode(answers[0]), user_key=self._user_keys.encode(user_key))
 
-    async def _items(self, key: K) -> AsyncGenerator[Iterable[tuple[U, V | None]], None]:
+    def _items(self, key: K, bounds: Bounds[U] | None, reverse: bool,
+               limit: int | None) -> AsyncGenerator[Iterable[tuple[U, V | None]], None]:
+        check_limit(limit)
+        if bounds is None and not reverse and limit is None:  # this needs no cluster version 4
+            return self._all_items(key)
+        selected = None if bounds is None else key_range(bounds, self._user_keys)
+        return self._range(self._query(pb.QUERY_KIND_RANGE, key, key_range=selected, reverse=reverse), limit)
+
+    async def _range(self, query: pb.Query,
+                     limit: int | None) -> AsyncGenerator[Iterable[tuple[U, V | None]], None]:
+        async with aclosing(read_range(self._api, query, limit)) as pages:
+            async for page in pages:
+                yield map(self._scanned, page)
+
+    async def _all_items(self, key: K) -> AsyncGenerator[Iterable[tuple[U, V | None]], None]:
         cursor, began = b"", None
         while True:
             query = self._query(pb.QUERY_KIND_PAGE, key, cursor=cursor, **_LARGEST_PAGE)

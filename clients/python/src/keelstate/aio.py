@@ -16,14 +16,17 @@ from ._broadcast import BroadcastCore, Update
 from ._client import connect
 from ._codecs import Codec
 from ._errors import Error
+from ._feed import FeedPage, Start
 from ._groups import share
 from ._join import JoinCore, JoinerCore, JoinRow, L
 from ._joinsend import JoinRecord
+from ._joinwrite import JoinWrite, deliver, prepare
 from ._keyspace import TTL, Feed, KeyspaceCore
 from ._mirror import MirrorCore
 from ._operatorlist import OperatorListCore, open_operator_list
 from ._ownedbatch import OwnedBatchCore, flush_owner
 from ._owner import GroupOwner, JobCore, OwnerCore
+from ._ranges import Bounds
 from ._readbatch import ReadBatchCore
 from ._states import (
     AppendingCore, Item, K, KeyItem, ListCore, MapCore, R, ScanItem, SingleCore, StateCore, U, V, ValueCore)
@@ -58,6 +61,10 @@ class _Single(SingleCore[K, V, R], _State[K, V, R]):
     async def get_many(self, keys: Iterable[K]) -> list[R | None]:
         return await self._api.ask(self.get_many_op(keys))
 
+    def watch(self, *, cursor: str | None = None, start: Start = "now",
+              key_groups: range | None = None) -> AsyncGenerator[FeedPage[K, None, R], None]:
+        return each_async(self._watch(None, self._results, cursor, start, key_groups))
+
     async def load(self, key: K) -> Item[R] | None:
         return await self._api.ask(self.load_op(key))
 
@@ -90,6 +97,22 @@ class List(ListCore[K, V], _Appending[K, V, V]):
     async def get(self, key: K) -> list[V]:
         return await self._get(key)
 
+    async def first(self, key: K, count: int) -> list[V]:
+        return await self._end(key, count, last=False)
+
+    async def last(self, key: K, count: int) -> list[V]:
+        return await self._end(key, count, last=True)
+
+    async def drop_first(self, key: K, count: int) -> None:
+        await self._write(self.drop_first_op(key, count))
+
+    async def keep_last(self, key: K, count: int) -> None:
+        await self._write(self.keep_last_op(key, count))
+
+    def watch(self, *, cursor: str | None = None, start: Start = "now",
+              key_groups: range | None = None) -> AsyncGenerator[FeedPage[K, None, V], None]:
+        return each_async(self._watch(None, self._values, cursor, start, key_groups))
+
     async def update(self, key: K, elements: Iterable[V]) -> None:
         await self._write(self.update_op(key, elements))
 
@@ -112,8 +135,16 @@ class Map(MapCore[K, U, V], _State[K, V, tuple[U, V | None]]):
     async def is_empty(self, key: K) -> bool:
         return await self._api.ask(self._is_empty_op(key))
 
-    def items(self, key: K) -> AsyncGenerator[tuple[U, V | None], None]:
-        return each_async(self._items(key))
+    def items(self, key: K, bounds: Bounds[U] | None = None, *, reverse: bool = False,
+              limit: int | None = None) -> AsyncGenerator[tuple[U, V | None], None]:
+        return each_async(self._items(key, bounds, reverse, limit))
+
+    def watch(self, *, cursor: str | None = None, start: Start = "now",
+              key_groups: range | None = None) -> AsyncGenerator[FeedPage[K, U, V], None]:
+        return each_async(self._watch(self._user_keys, self._values, cursor, start, key_groups))
+
+    async def remove_range(self, key: K, bounds: Bounds[U]) -> None:
+        await self._write(self.remove_range_op(key, bounds))
 
     async def put(self, key: K, user_key: U, value: V | None) -> None:
         await self._write(self.put_op(key, user_key, value))
@@ -143,8 +174,15 @@ class Join(JoinCore[K, L, R]):
     async def clear(self, key: K) -> None:
         await self._state._write(self._state.clear_op(key))
 
-    async def recover(self, emit: Callable[[JoinRow[K, L, R]], object]) -> None:
-        await self._recover(emit)
+    def prepare(self, record: JoinRecord) -> JoinWrite:
+        return prepare(self, record)
+
+    async def deliver(self, emit: Callable[[JoinRow[K, L, R]], object], *writes: JoinWrite) -> None:
+        await deliver(self, emit, writes)
+
+    async def recover(self, emit: Callable[[JoinRow[K, L, R]], object], *,
+                      key_groups: range | None = None) -> None:
+        await self._recover(emit, key_groups)
 
 
 class _Timers(TimersCore[K]):

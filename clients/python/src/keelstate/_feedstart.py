@@ -1,0 +1,77 @@
+"""Finds a state's change feed, and the cursor that a reader begins with."""
+
+import dataclasses
+
+from ._api import Api
+from ._cursor import Cursor, Phase, Run, expired, groups_of, joined, parse_cursor, rolled_back, within
+from ._errors import Error, PreconditionFailed, invalid
+from ._groups import ask_each, checked_groups
+from .v1 import cluster_pb2, common_pb2, jobs_pb2
+from .v1 import state_pb2 as pb
+
+_CHANGES_PER_PAGE = 10_000  # the most that a shard gives; its bytes usually end a page first
+
+
+def changes_query(state: int, cursor: Cursor, start: jobs_pb2.FeedStart) -> pb.Query:
+    runs = [jobs_pb2.FeedRun(key_groups=common_pb2.Range(lo=run.lo, hi=run.hi), sequence=run.sequence)
+            for run in cursor.runs]
+    position = jobs_pb2.FeedPosition(
+        cluster_id=cursor.cluster.decode(), incarnation=cursor.incarnation, feed=cursor.feed, runs=runs)
+    return pb.Query(state=state, kind=pb.QUERY_KIND_CHANGES, feed_start=start, feed_position=position,
+                    limit=_CHANGES_PER_PAGE)
+
+
+async def at_the_end(api: Api, state: int, cursor: Cursor, groups: range) -> Cursor:
+    """Return the cursor after all changes so far. The leaders have logged the feed when this returns."""
+    asked = dataclasses.replace(cursor, runs=(Run(groups.start, groups.stop, Phase.FOLLOWING),))
+    replies = await ask_each(api, changes_query(state, asked, jobs_pb2.FEED_START_NOW), groups)
+    if any(reply.token.incarnation != cursor.incarnation for reply in replies):
+        raise rolled_back()
+    return dataclasses.replace(cursor, runs=joined(
+        Run(reply.covered.start, reply.covered.stop, Phase.FOLLOWING, reply.token.sequence)
+        for reply in replies))
+
+
+async def first_cursor(api: Api, state: int, text: str | None, start: str,
+                       key_groups: range | None) -> Cursor:
+    if start not in ("now", "oldest", "content"):
+        raise invalid(f'use "now", "oldest" or "content", not {start!r}; a cursor goes in `cursor`', "start")
+    given = None if text is None or text == "" else parse_cursor(text)
+    groups, current = await checked_groups(api, key_groups), await _current(api, state)
+    if given:
+        return _resumed(given, current, groups, key_groups is None)
+    if not current.feed:
+        raise PreconditionFailed("precondition_failed", "the state has no change feed; open it with "
+                                 "feed=keelstate.Feed(), or see keelctl state declare --feed", "feed")
+    if start == "now":
+        return await at_the_end(api, state, current, groups)
+    phase = Phase.OLDEST if start == "oldest" else Phase.UNREAD
+    return dataclasses.replace(current, runs=(Run(groups.start, groups.stop, phase),))
+
+
+async def _current(api: Api, state: int) -> Cursor:
+    """Return a cursor without runs. The feed may be newer than the handle."""
+    listing = cluster_pb2.ListStatesRequest(keyspace=api.declarations[state].keyspace)
+    states = await api.call("Cluster/ListStates", listing, cluster_pb2.ListStatesResponse)
+    api.connection.saw(revision=states.revision)
+    feed = next((d.feed.id for d in states.declarations if d.id == state), None)
+    if feed is None:
+        raise Error("undeclared_state", "it was dropped; open it again", "state")
+    since = cluster_pb2.GetTopologyRequest(min_revision=api.connection.revision)
+    topology = await api.call("Cluster/GetTopology", since, cluster_pb2.Topology)
+    api.router.learn(topology)
+    return Cursor(topology.cluster_id.encode(), topology.incarnation, feed)
+
+
+def _resumed(given: Cursor, current: Cursor, groups: range, whole: bool) -> Cursor:
+    has = groups_of(given.runs)
+    if given.cluster != current.cluster or whole and has.stop > groups.stop:
+        raise invalid("it is of another cluster; check the endpoints, or after a restore start again with "
+                      "the current content", "cursor")
+    if given.feed != current.feed or not given.feed:
+        raise expired("the feed was switched off since, or the cursor is of another state")
+    if given.incarnation != current.incarnation:
+        raise rolled_back()
+    if not whole and not has.start <= groups.start < groups.stop <= has.stop:
+        raise invalid(f"the cursor is of {has}; read the others with their own cursor", "key_groups")
+    return dataclasses.replace(given, runs=within(given.runs, groups))
