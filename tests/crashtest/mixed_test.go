@@ -22,7 +22,8 @@ var mixedTime = flag.Duration("mixed.time", 0, "for how long TestCrashMixed draw
 // shard has a replica in each zone, so it moves only between n1 and n4.
 type mixed struct {
 	*rescaler
-	job mixedJob
+	job    mixedJob
+	stream *stream
 }
 
 var mixedZones = []string{"a", "b", "c", "a"}
@@ -37,6 +38,9 @@ func TestCrashMixed(t *testing.T) {
 			job, stop := startMixedJob(c.nodes, 3)
 			defer stop()
 			c.job = job
+			c.stream = startStream(c.nodes, c.r)
+			defer c.stream.close()
+			awaitConflicts := c.stream.markConflicts()
 			steps := []func(){func() { c.thenRestartAll("split") }, c.missMove, c.rollBack, func() { c.thenRestartAll("merge") }, func() { c.loseZone("a") }}
 			for _, step := range steps {
 				c.step(step)
@@ -51,7 +55,9 @@ func TestCrashMixed(t *testing.T) {
 			for begin := time.Now(); time.Since(begin) < more; drawn++ {
 				c.step(steps[c.r.IntN(len(steps))])
 			}
+			awaitConflicts()
 			stop()
+			c.stream.finish()
 			c.agree()
 			var events int64
 			for _, f := range job.features() {
@@ -79,8 +85,11 @@ func (c *mixed) step(do func()) {
 	c.t.Helper()
 	c.job.awaitEvents()
 	do()
+	awaitProgress := c.stream.markProgress()
 	c.healthy()
+	c.stream.must(c.stream.absent.name, c.stream.absent.catchUp())
 	c.job.awaitEvents()
+	awaitProgress()
 }
 
 // mustServe is the check that a group whose majority is up and connected serves in time.
@@ -188,12 +197,14 @@ func (c *mixed) rollBack() {
 		f.least.Store(f.done.Load())
 	}
 	var checkpoint struct{ Number uint64 }
-	eventually(c.t, "a checkpoint completes", func() error {
-		out, err := c.ctl("checkpoint", "create", "-o", "json")
-		if err != nil {
-			return err
-		}
-		return json.Unmarshal(out, &checkpoint)
+	ofStream := c.stream.checkpoint(func() {
+		eventually(c.t, "a checkpoint completes", func() error {
+			out, err := c.ctl("checkpoint", "create", "-o", "json")
+			if err != nil {
+				return err
+			}
+			return json.Unmarshal(out, &checkpoint)
+		})
 	})
 	for _, f := range c.job.features() {
 		f.most.Store(f.done.Load() + 1)
@@ -203,7 +214,7 @@ func (c *mixed) rollBack() {
 		c.do(map[bool]string{true: "split", false: "merge"}[len(c.topology().Shards) < 3])
 	}
 	before := c.job[0].told.Load()
-	func() {
+	c.stream.rollBack(ofStream, func() {
 		c.job[0].idle.Lock()
 		defer c.job[0].idle.Unlock()
 		_, err := c.ctl("checkpoint", "rollback", fmt.Sprint(checkpoint.Number), "--yes", "--timeout", "100s")
@@ -212,7 +223,7 @@ func (c *mixed) rollBack() {
 		if c.r.IntN(2) == 0 {
 			c.restartAll("a rollback")
 		}
-	}()
+	})
 	c.job.await("every worker is told of the rollback, once", func() bool {
 		return !slices.ContainsFunc(c.job, func(w *mixedWorker) bool { return w.told.Load() != before+1 })
 	})
