@@ -200,13 +200,13 @@ func (b *Batch) Commit(ctx context.Context) (Result, error) {
 	ctx, cancel := b.client.bounded(ctx)
 	defer cancel()
 	p := b.Start(ctx)
-	r, err := p.Wait(ctx)
+	r, err := p.await(ctx)
 	if !endedUnapplied(err) || len(r.Parts) != 1 {
 		return r, err
 	}
 	// The session had run out before the call: nothing of it was applied, and
 	// nobody waits behind it, so the next session may have it.
-	return b.start(ctx, p.era).Wait(ctx)
+	return b.start(ctx, p.era).await(ctx)
 }
 
 func endedUnapplied(err error) bool {

@@ -94,6 +94,9 @@ type ownedWrite struct {
 	given int
 	step  uint64 // the owner's newest when it was planned
 	moves bool   // it has a position
+	// awaited says that the goroutine that made the batch gets its result before it makes another.
+	// Only then may a refused batch be taken back; otherwise the next one could pass it.
+	awaited bool
 	// undo has what the batch changed in the owner's progress.
 	undo     progress
 	replaced map[int]groupPlace
@@ -279,6 +282,14 @@ func (p *plan) advanceIdle() error {
 	return nil
 }
 
+// await is Wait for the caller of Commit.
+func (p *Pending) await(ctx context.Context) (Result, error) {
+	if p.owned != nil {
+		p.owned.awaited = true
+	}
+	return p.Wait(ctx)
+}
+
 // finish takes in the result of a batch, and returns it as the caller should see it.
 func (w *ownedWrite) finish(r Result, err error) (Result, error) {
 	// unchanged: nothing was applied, for a reason that callers answer by trying again.
@@ -301,7 +312,7 @@ func (w *ownedWrite) finish(r Result, err error) (Result, error) {
 	o := w.owner
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if unchanged && o.latest == w {
+	if unchanged && w.awaited && o.latest == w {
 		o.progress, o.latest = w.undo, nil
 		for at, old := range w.replaced {
 			o.places[at] = old
