@@ -128,7 +128,10 @@ func (w *jobWorker) send(b *keel.Batch) error {
 		w.handled = due
 	}
 	if draw == 0 {
-		w.fire(b, due)
+		if w.fire(b, due); w.r.IntN(2) == 0 {
+			_, err := b.Commit(w.ctx)
+			return errors.Join(err, w.drain(0))
+		}
 	}
 	w.open = append(w.open, b.Start(w.ctx))
 	switch draw {
@@ -153,7 +156,7 @@ func (w *jobWorker) drain(leave int) (failed error) {
 }
 
 // resume goes back in the source after batches have failed. It reloads only if the owner asks for
-// it, so that an owner that takes a refused batch back by itself is tested too.
+// it, so that an owner that takes a refused Commit back by itself is tested too.
 func (w *jobWorker) resume(failed error, settled int64) error {
 	switch {
 	case errors.Is(failed, keel.ErrFenced):
