@@ -214,7 +214,7 @@ func (w *workshop) mixed(ctx context.Context, e *entry) {
 	}
 	e.Seed = w.seeds(e.Detector, 1)[0]
 	began := time.Now()
-	out, code, err := command(ctx, w.o.jepsenLimit, filepath.Join(w.o.root, pkg), "env", "KEELSTATE_SEED="+e.Seed,
+	out, code, err := command(ctx, w.o.jepsenLimit, filepath.Join(w.o.root, pkg), "env", "KEELSTATE_SEED="+e.Seed, "KEELSTATE_BINARIES="+w.dir,
 		"GOFLAGS="+os.Getenv("GOFLAGS")+" -overlay="+w.overlay, bin, "-test.run", "^TestCrashMixed$")
 	e.Seconds = time.Since(began).Seconds()
 	w.keepOutput("mixed", out)

@@ -12,7 +12,7 @@ import (
 // of Raft or replicas that differ, then that the cluster does not serve or heal,
 // then all else.
 var telling = []*regexp.Regexp{
-	regexp.MustCompile(`^(register|counter|list|map|bank|session): fail: |^worker w\d+, `),
+	regexp.MustCompile(`^(register|counter|list|map|bank|session): fail: |^worker w\d+, |^job: `),
 	regexp.MustCompile(`^the term of .* fell|two leaders in term|lost its open request|^replicas of .* differ|^hashes: fail: |takes no write for|acknowledged a write of incarnation|does not serve within|^seed \d+: `),
 	regexp.MustCompile(`: fail: |does not start|ended itself|is not ready`),
 	regexp.MustCompile(`panic: |a goroutine is left|stands still|DATA RACE`),
