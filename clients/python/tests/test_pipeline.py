@@ -5,7 +5,7 @@ import sys
 import threading
 from unittest import mock
 
-from keelstate import INT64, STRING, OutcomeUnknown
+from keelstate import INT64, STRING, Fenced, OutcomeUnknown, PositionMismatch
 from keelstate._connection import Attempt
 from keelstate._waiting import run
 from keelstate.testing import Node
@@ -114,9 +114,9 @@ class Pipeline(Tapped):
         self.assertEqual(self.log.get("k"), [0, 1, 2])
 
     def test_fencing_is_final(self):
-        for reason in "fenced", "position_mismatch":
+        for reason, kind in ("fenced", Fenced), ("position_mismatch", PositionMismatch):
             self.tap.rule = lambda request: refusal(reason)
-            with self.fails(reason):
+            with self.fails(reason, kind=kind):
                 self.start(1).wait()
         self.assertEqual(len(self.tap.requests), 2)
 
@@ -213,13 +213,12 @@ class Pipeline(Tapped):
         sent = []
 
         def call(attempt, method, request, reply):
-            if method == "State/Read":
-                sent.append(request.wait_ms)
-                request.wait_ms = 0  # it is only for timers and change feeds
+            sent.append(request.wait_ms)
+            request.wait_ms = 0  # it is only for timers and change feeds
             return real(attempt, method, request, reply)
 
-        real = Attempt.call
-        with mock.patch.object(Attempt, "call", call):
+        real = Attempt.begin
+        with mock.patch.object(Attempt, "begin", call):
             read = run(api.read_at([query.SerializeToString()], [self.space.key_group("k")],
                                    api.connection.deadline(), wait_ms=100))
         self.assertEqual((read.answers[0].found, set(sent)), (True, {100}))
