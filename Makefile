@@ -228,7 +228,6 @@ status: ## show them
 
 lint: deps ## vet, gofmt, golangci-lint, layering, dependencies
 	@$(runtests) -stages checks
-	@/usr/bin/python3 -m mypy --strict --config-file clients/python/pyproject.toml clients/python/src examples/windows/windows.py
 
 golangci: deps ## golangci-lint on the Go files added after 2684d80
 	@GO="$(GO)" $(GO) run ./tests/ci/lintnew

@@ -106,6 +106,10 @@ class Owners(JobTest):
         for offset in range(owner.offset("p"), 4):
             batch(offset).require(self.counts.if_present("a")).commit()
         self.assertEqual(self.counts.get("a"), 4)
+        with self.fails("precondition_failed", kind=PreconditionFailed):  # another thread may hear this
+            batch(4).require(self.counts.if_absent("a")).start().wait()
+        with self.fails("position_mismatch", "reload", PositionMismatch):
+            batch(5).commit()
 
     def test_positions_as_bytes(self):
         owner, group = self.job.acquire(), self.space.key_group("a")

@@ -5,10 +5,10 @@ import "context"
 // debianPython sees the modules that build/deps.sh installs. The one on PATH may not.
 const debianPython = "/usr/bin/python3"
 
-// checkPython lints every Python file and type-checks the client.
+// checkPython lints every Python file and type-checks the client and its example.
 func (r *runner) checkPython(ctx context.Context) tally {
 	t := r.check(ctx, "checks", "flake8", debianPython, "-m", "flake8")
 	t.add(r.check(ctx, "checks", "mypy", debianPython, "-m", "mypy", "--strict",
-		"--config-file", "clients/python/pyproject.toml", "clients/python/src"))
+		"--config-file", "clients/python/pyproject.toml", "clients/python/src", "examples/windows/windows.py"))
 	return t
 }

@@ -32,6 +32,9 @@ class OwnedBatchCore(BatchCore):
         self._owner, self._source = owner, Source()
         self._step = 0  # the owner's newest when this was sent
         self._move: Move | None = None
+        # Its maker gets the result before it makes another batch. Only then may a refused batch be
+        # taken back; otherwise the next one could pass it.
+        self._awaited = False
 
     def record(self, partition: str, offset: int, *mutations: pb.Mutation | Mutations) -> Self:
         """Append the mutations that one record of the source causes, and move the position past it.
@@ -100,6 +103,10 @@ class OwnedBatchCore(BatchCore):
             with owner._lock:
                 raise owner._fail(e, lost=moves)
 
+    async def _finish(self, flight: Flight, deadline: float) -> Result:
+        self._awaited = True
+        return await super()._finish(flight, deadline)
+
     async def _outcome(self, flight: Flight, deadline: float) -> Result:
         try:
             return self._without_idle(await super()._outcome(flight, deadline))
@@ -113,7 +120,7 @@ class OwnedBatchCore(BatchCore):
                             for error in errors)
             owner = self._owner
             with owner._lock:
-                if unchanged and self._move and owner._latest is self._move:
+                if unchanged and self._awaited and self._move and owner._latest is self._move:
                     owner._progress.undo(self._move)
                     owner._latest = self._move = None
                 lost = self._move is not None or isinstance(e, PositionMismatch)
