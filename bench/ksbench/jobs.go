@@ -34,8 +34,8 @@ func jobsCommand() *cobra.Command {
 	o.register(cmd)
 	cmd.Flags().StringVar(&o.parts, "parts", "owned,feed,delay,readers,timers", "what to measure")
 	cmd.Flags().StringVar(&o.sizes, "per", "1,100,2000", "keys of a batch")
-	cmd.Flags().IntVar(&o.rounds, "rounds", 5, "how often each case is measured")
-	cmd.Flags().DurationVar(&o.duration, "time", 2*time.Second, "how long each measurement takes")
+	cmd.Flags().IntVar(&o.rounds, "rounds", 15, "how often each case is measured")
+	cmd.Flags().DurationVar(&o.duration, "time", time.Second, "how long each measurement takes")
 	return cmd
 }
 

@@ -10,7 +10,7 @@ import (
 	keel "github.com/keelstate/keelstate/client"
 )
 
-// timerQueue has one timer for each millisecond from fired to set.
+// timerQueue sets one timer for each millisecond.
 type timerQueue struct {
 	client     *keel.Client
 	timers     *keel.EventTimers
@@ -32,11 +32,12 @@ func (q *timerQueue) push(ctx context.Context, n int64) error {
 
 // fire moves the watermark over n timers, a page at a time, and consumes them.
 func (q *timerQueue) fire(ctx context.Context, n int64, page int) error {
-	for end := q.fired + n; q.fired < end; q.fired += int64(page) {
-		due, err := q.timers.Due(ctx, keel.KeyGroups{}, time.UnixMilli(q.fired+int64(page)-1), page)
-		if err != nil || len(due) != page {
-			return errors.Join(err, fmt.Errorf("%d timers are due, not %d", len(due), page))
+	for end := q.fired + n; q.fired < end; {
+		due, err := q.timers.Due(ctx, keel.KeyGroups{}, time.UnixMilli(min(q.fired+int64(page), end)-1), page)
+		if err != nil || len(due) == 0 {
+			return errors.Join(err, fmt.Errorf("%d timers were lost", end-q.fired))
 		}
+		q.fired += int64(len(due))
 		b := q.client.Batch()
 		for _, t := range due {
 			b.Add(q.timers.ConsumeOp(t))
