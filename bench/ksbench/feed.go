@@ -159,7 +159,7 @@ func (o *jobsBench) delays(ctx context.Context, clients int, gap time.Duration, 
 	for range clients {
 		writers.Go(func() (err error) {
 			for start := time.Now(); err == nil && start.Before(end); start = time.Now() {
-				_, err = state.Set(ctx, strconv.Itoa(rand.IntN(100_000)), stamped())
+				_, err = state.Set(ctx, strconv.Itoa(rand.IntN(o.keys)), stamped())
 				mu.Lock()
 				err = errors.Join(err, took.RecordValue(time.Since(start).Microseconds()))
 				mu.Unlock()

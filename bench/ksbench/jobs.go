@@ -20,7 +20,7 @@ const jobsKeyspace = "bench-jobs"
 type jobsBench struct {
 	common
 	parts, sizes string
-	rounds       int
+	rounds, keys int
 	duration     time.Duration
 
 	client *keel.Client
@@ -34,14 +34,15 @@ func jobsCommand() *cobra.Command {
 	o.register(cmd)
 	cmd.Flags().StringVar(&o.parts, "parts", "owned,feed,delay,readers,timers", "what to measure")
 	cmd.Flags().StringVar(&o.sizes, "per", "1,100,2000", "keys of a batch")
+	cmd.Flags().IntVar(&o.keys, "keys", 100_000, "number of keys that writes choose from")
 	cmd.Flags().IntVar(&o.rounds, "rounds", 15, "how often each case is measured")
 	cmd.Flags().DurationVar(&o.duration, "time", time.Second, "how long each measurement takes")
 	return cmd
 }
 
 func (o *jobsBench) run(ctx context.Context) (err error) {
-	if o.rounds < 1 || o.duration <= 0 {
-		return errors.New("give --rounds and --time above 0")
+	if o.rounds < 1 || o.keys < 1 || o.duration <= 0 {
+		return errors.New("give --rounds, --keys and --time above 0")
 	}
 	if o.client, err = o.open(ctx); err != nil {
 		return err
@@ -113,7 +114,7 @@ func (o *jobsBench) pipeline(ctx context.Context, per int, batch func() *keel.Ba
 		if writing && len(open) < depth {
 			b := batch()
 			for range per {
-				add(b, strconv.Itoa(r.IntN(100_000)))
+				add(b, strconv.Itoa(r.IntN(o.keys)))
 			}
 			open = append(open, b.Start(ctx))
 			continue

@@ -47,8 +47,8 @@ func (c *Claim) Validate() error {
 		return base.Invalid("ownership.token", "use a token above those that the key groups have, from 1")
 	}
 	for i, p := range c.Positions {
-		if err := CheckPosition(fmt.Sprintf("ownership.positions[%d]", i), p); err != nil {
-			return err
+		if len(p) > MaxPositionBytes {
+			return CheckPosition(fmt.Sprintf("ownership.positions[%d]", i), p)
 		}
 	}
 	return nil
