@@ -49,9 +49,10 @@ const maxContentFailures = 20
 // scanContent sends the content of the first key groups of rest, and takes them out of it.
 func (r *feedReader) scanContent(ctx context.Context, runs *feed.Runs, rest *KeyGroups) *Error {
 	op := keelstatepb.ChangeOp_CHANGE_OP_SET
-	if r.decl.Kind == KindList {
+	switch r.decl.Kind {
+	case KindList:
 		op = keelstatepb.ChangeOp_CHANGE_OP_APPEND
-	} else if r.decl.Kind == KindMap {
+	case KindMap:
 		op = keelstatepb.ChangeOp_CHANGE_OP_PUT
 	}
 	req := &keelstatepb.ScanRequest{State: r.decl.ID, Expiry: true, Incarnation: r.start.Incarnation}

@@ -39,7 +39,9 @@ func jobMutation(to *raftfsm.Mutation, m *keelstatepb.Mutation) *base.Error {
 	switch {
 	case to.Op == state.OpMapRemoveRange:
 		r, e := keyRange(m.GetKeyRange())
-		to.Elements = r.Elements()
+		if to.Elements = r.Elements(); e == nil && len(r.Lower) == 0 && r.Upper == nil { // as from a variable that was not set
+			return base.Invalid("key_range", "it has no bound, and would remove every entry; give one, or clear the key")
+		}
 		return e
 	case to.Op == state.OpListDropFirst || to.Op == state.OpListKeepLast:
 		to.Value = state.CountValue(m.GetCount())

@@ -36,6 +36,7 @@ func TestRangesFollowTheOrderOfTheUserKeysType(t *testing.T) {
 	wantKeys(t, r.After(1<<63-1), "[]")
 	refused(t, errOf(r.From(1).Before(-1).Reverse().Get(ctx)), keel.ErrInvalid, "key_range", "swap them")
 	refused(t, errOf(r.From(1).Through(0).Remove(ctx)), keel.ErrInvalid, "swap them")
+	refused(t, errOf(r.Remove(ctx)), keel.ErrInvalid, "no bound", "clear")
 	refused(t, errOf(r.Limit(1).Remove(ctx)), keel.ErrInvalid, "no limit")
 	refused(t, errOf(r.Limit(0).Get(ctx)), keel.ErrInvalid, "limit")
 	refused(t, errOf(r.Prefix(1).Get(ctx)), keel.ErrInvalid, "use bounds")

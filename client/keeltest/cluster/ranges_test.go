@@ -57,7 +57,11 @@ func TestRangesAndTheirFeedMatchAModel(t *testing.T) {
 				}
 				if r, holds := randomRange(rnd, m.Range("k")); rnd.IntN(4) == 0 {
 					maps.DeleteFunc(model[name], func(key string, _ bool) bool { return holds(key) })
-					b.Add(r.RemoveOp())
+					if holds("") && holds(strings.Repeat("\xff", 20)) { // a removal needs a bound
+						b.Add(m.ClearOp("k"))
+					} else {
+						b.Add(r.RemoveOp())
+					}
 				}
 				_, err := b.Commit(ctx)
 				if stopOn(t, err); step%60 == 30 {
@@ -85,7 +89,7 @@ func TestRangesAndTheirFeedMatchAModel(t *testing.T) {
 					if name, _ := change.Namespace.Bytes(); change.Op == keel.ChangePut {
 						copied[string(name)][string(change.UserKey)] = true
 					} else {
-						maps.DeleteFunc(copied[string(name)], func(key string, _ bool) bool { return change.Removes([]byte(key)) })
+						maps.DeleteFunc(copied[string(name)], func(key string, _ bool) bool { return change.Op == keel.ChangeClear || change.Removes([]byte(key)) })
 					}
 				}
 				if page.CaughtUp {

@@ -64,6 +64,7 @@ class Ranges(ClusterTest):
         for text, call in (
             ("bounds: .*swap them", lambda: state.items("k", Bounds(start=2, before=1), reverse=True)),
             ("bounds: .*swap them", lambda: state.remove_range("k", Bounds(after=2, through=1))),
+            ("no bound.*clear", lambda: state.remove_range("k", Bounds(before=None))),
             ("bounds: .*not both", lambda: Bounds(start=1, after=1)),
             ("bounds: .*keelstate.Bounds", lambda: state.remove_range("k", None)),
             ("prefix: ", lambda: state.items("k", Bounds(prefix=1))),
