@@ -2,7 +2,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"encoding/csv"
 	"errors"
@@ -61,14 +60,12 @@ func main() {
 			}
 			must(0, reads.Do(ctx))
 			for i, t := range due {
-				row := fmt.Sprintf("%s,%d", dayBefore(t.Time), must(sums[i].Get()).Value)
-				batch.Add(ends.ConsumeOp(t), delay.In(dayBefore(t.Time)).ClearOp(t.Key), days.AddOp(t.Key, row))
+				day, sum := dayBefore(t.Time), must(sums[i].Get()).Value
+				batch.Add(ends.ConsumeOp(t), delay.In(day).ClearOp(t.Key), days.AddOp(t.Key, fmt.Sprint(day, ",", sum)))
 			}
 		}
 	}
-
-	in, today, offset := csv.NewReader(os.Stdin), time.Time{}, uint64(0)
-	read := flights(in)
+	read, today, offset := flights(csv.NewReader(os.Stdin)), time.Time{}, uint64(0)
 	for airport, day, minutes := read(); airport != ""; airport, day, minutes = read() {
 		if day.Before(today) {
 			log.Fatalf("flight %d is of an earlier day than the one before it; sort the input by date", offset+1)
@@ -95,24 +92,27 @@ func dayBefore(end time.Time) string { return end.AddDate(0, 0, -1).Format(time.
 
 // flights returns a function that reads the next flight. At the end the airport is empty.
 func flights(in *csv.Reader) func() (airport string, day time.Time, minutes int64) {
+	in.LazyQuotes = true // a byte order mark may come before the first quote
 	header, _ := in.Read()
 	column := func(name string) int {
-		return slices.IndexFunc(header, func(h string) bool { return strings.EqualFold(strings.Trim(h, "\ufeff "), name) })
+		return slices.IndexFunc(header, func(h string) bool { return strings.EqualFold(strings.Trim(h, "\ufeff\" "), name) })
 	}
 	key, date, delay := column(*by), column("date"), column("delay")
-	if min(key, date, delay) < 0 {
-		log.Fatalf("the first line must name the columns date, delay and %q, in UTF-8 and separated by commas", *by)
+	if in.LazyQuotes = false; min(key, date, delay) < 0 || strings.Contains(strings.Join(header, ""), "\r") {
+		log.Fatalf("the first line must name the columns date, delay and %q; use UTF-8, commas, and LF or CRLF line ends", *by)
 	}
 	return func() (string, time.Time, int64) {
 		row, err := in.Read()
+		for ; err == nil && strings.Join(row, "") == ""; row, err = in.Read() { // a spreadsheet's empty rows
+		}
 		if errors.Is(err, io.EOF) {
 			return "", time.Time{}, 0
 		}
 		airport := strings.TrimSpace(must(row, err)[key])
 		at, badDate := time.Parse("2006/01/02 15:04", strings.TrimSpace(row[date]))
 		minutes, badDelay := strconv.ParseInt(strings.TrimSpace(row[delay]), 10, 64)
-		if line, _ := in.FieldPos(0); airport == "" || cmp.Or(badDate, badDelay) != nil {
-			log.Fatalf("line %d needs an airport, a date like 2001/01/31 18:05 and a delay in whole minutes: %.200q", line, row)
+		if line, _ := in.FieldPos(0); airport == "" || airport != strings.ToValidUTF8(airport, "") || errors.Join(badDate, badDelay) != nil {
+			log.Fatalf("line %d needs an airport in UTF-8, a date like 2001/01/31 18:05 and a delay in whole minutes: %.200q", line, row)
 		}
 		return airport, at.Truncate(24 * time.Hour), minutes
 	}

@@ -22,17 +22,18 @@ def flights(by: str) -> Iterator[tuple[str, datetime, int]]:
         sys.exit(f'the first line must name the columns date, delay and "{by}", '
                  "in UTF-8 and separated by commas")
     columns = [header.index(name) for name in (by.lower(), "date", "delay")]
-    for row in filter(None, rows):
+    for row in filter(any, rows):
         if len(row) != len(header):
             sys.exit(f"line {rows.line_num} has {len(row)} fields, and the first line {len(header)}")
         airport, date, delay = (row[column].strip() for column in columns)
         try:
             if not (airport and (parts := DATE.fullmatch(date)) and re.fullmatch(r"[-+]?[0-9]+", delay)):
                 raise ValueError
+            airport.encode()  # fails if the input is not UTF-8
             year, month, day, hour, minute = map(int, parts.groups())
             at, minutes = datetime(year, month, day, hour, minute, tzinfo=timezone.utc), int(delay)
         except ValueError:
-            sys.exit(f"line {rows.line_num} needs an airport, a date like 2001/01/31 18:05 "
+            sys.exit(f"line {rows.line_num} needs an airport in UTF-8, a date like 2001/01/31 18:05 "
                      f"and a delay in whole minutes: {row!r:.200}")
         yield airport, at.replace(hour=0, minute=0), minutes
 

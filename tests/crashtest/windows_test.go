@@ -220,13 +220,18 @@ func checkBadFlights(t *testing.T, c *nodes, client *keel.Client) {
 			{"", "the first line must name the columns"},
 			{header + first + second + "2001/01/02 11:00,late,ATL\n", "line 4 needs"},
 			{header + first + second + first, "sort the input by date"},
-			{header + first + second, ""},
+			{header + first + second + "2001/01/02 11:00,1,Z\xfcrich\n", "line 4 needs an airport in UTF-8"},
+			{"\ufeff\"date\",Delay,origin\r\n" + first + ",,\n" + second + ",,\n", ""},
 			{header + first, "another --keyspace"},
 		} {
 			code, printed := j.worker("--final").end([]byte(run.input))
 			if (code == 0) != (run.want == "") || !strings.Contains(printed, run.want) || strings.Count(printed, "\n") > 1 {
 				t.Errorf("%s with %q exited with %d: %s", j.keyspace, run.input, code, printed)
 			}
+		}
+		// Old Macintosh line ends are either read or refused.
+		if code, printed := j.worker().end([]byte("date,delay,origin,x\r2001/01/01 10:00,5,ATL,x\r2001/01/02 10:00,-7,ATL,x\r")); python == (code != 0) || !python && !strings.Contains(printed, "line ends") {
+			t.Errorf("%s with CR line ends exited with %d: %s", j.keyspace, code, printed)
 		}
 		j.lines = [][]byte{[]byte(header + first + second)}
 		j.check(client)
