@@ -174,3 +174,11 @@ func TestExportFailsIfPositionsMove(t *testing.T) {
 		t.Errorf("%v after %s", err, &file)
 	}
 }
+
+func TestLikelyMistakesAreNamed(t *testing.T) {
+	t.Parallel()
+	b := newBilling(t, 1)
+	b.do("state declare k e --kind event-timers")
+	b.expect("", "timer set k e --key a --time 1900000000", exitDone, "for seconds, append 000")
+	b.expect("", "state declare k e --feed", exitUsage, "give --kind")
+}

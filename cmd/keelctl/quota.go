@@ -144,7 +144,7 @@ func (f limitFlag) Set(text string) error {
 	digits, unit, like := text, uint64(1), "a whole number from 1"
 	if f.size {
 		suffix := strings.TrimLeft(text, "0123456789")
-		digits, unit, like = strings.TrimSuffix(text, suffix), sizeUnits[suffix], "a size from 1B, like 512KiB or 20GiB"
+		digits, unit, like = strings.TrimSuffix(text, suffix), sizeUnits[suffix], "a size with a unit, from 1B, like 512KiB or 20GiB"
 	}
 	n, err := strconv.ParseUint(digits, 10, 64)
 	overflow, n := bits.Mul64(n, unit)

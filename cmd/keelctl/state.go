@@ -58,6 +58,9 @@ func (a *app) stateDeclare() *cobra.Command {
 			if err != nil {
 				return usage(err)
 			}
+			if kind == "" {
+				return keel.NewError(keel.ErrInvalid, keel.OutcomeNotApplied, "kind", "give --kind; to change a state, repeat its kind and types from keelctl state list")
+			}
 			d := keel.Declaration{Keyspace: args[0], Name: args[1], Kind: keel.Kind(kind), Function: function, TTL: ttl, RemoveTTL: expiry.remove, RemoveFeed: feed.remove}
 			if d.Feed, err = feed.parse(cmd.Flags()); err != nil {
 				return usage(err)

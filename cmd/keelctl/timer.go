@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -39,10 +40,12 @@ func (t *target) openTimers(ctx context.Context) (timerSet, error) {
 	return s, err
 }
 
-func parseTimerTime(flag, text string) (time.Time, error) {
+func (a *app) parseTimerTime(flag, text string) (time.Time, error) {
 	at, err := parseEventTime(flag, text)
 	if err == nil && (at.Before(time.UnixMilli(0)) || at.After(time.UnixMilli(ttl.MaxEventTimeMs))) {
 		err = usage(fmt.Errorf("%s %q: use a time from 1970 to the year 9999; a number counts milliseconds", flag, text))
+	} else if ms := at.UnixMilli(); ms >= 1e9 && ms < 1e10 && !strings.Contains(text, "T") {
+		a.prose("%s %d is in 1970, because a number counts milliseconds; for seconds, append 000", flag, ms)
 	}
 	return at, err
 }
@@ -62,7 +65,7 @@ func (a *app) timerWrite(name, short string, do func(timerSet, context.Context, 
 			c.MarkFlagsOneRequired("time")
 		},
 		run: func(ctx context.Context, t *target, _ []string) error {
-			at, err := parseTimerTime("--time", text)
+			at, err := t.app.parseTimerTime("--time", text)
 			if err != nil {
 				return err
 			}
@@ -155,7 +158,7 @@ func (t *target) dueTimers(ctx context.Context, watermark string, limit int) ([]
 		}
 		return s.DueNow(ctx, t.groups, limit)
 	}
-	at, err := parseTimerTime("--watermark", watermark)
+	at, err := t.app.parseTimerTime("--watermark", watermark)
 	if err != nil {
 		return nil, err
 	}

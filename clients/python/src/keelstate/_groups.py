@@ -33,7 +33,7 @@ async def checked_groups(api: Api, groups: range | None) -> range:
 async def share(api: Api, worker: int, workers: int) -> range:
     count = await api.key_groups()
     if type(workers) is not int or not 1 <= workers <= count:
-        raise invalid(f"it is {workers!r}; use 1 to {count}, the number of key groups", "workers")
+        raise invalid(f"it is {workers!r}; use an int from 1 to {count}, the number of key groups", "workers")
     if type(worker) is not int or not 0 <= worker < workers:
         raise invalid(f"it is {worker!r}; number the workers from 0 to {workers - 1}", "worker")
     return range(-(-worker * count // workers), -(-(worker + 1) * count // workers))

@@ -12,7 +12,8 @@ _EPOCH = datetime.fromtimestamp(0, timezone.utc)
 
 def since_1970(when: datetime, field: str) -> timedelta:
     if not isinstance(when, datetime) or when.utcoffset() is None:
-        raise invalid(f"use a datetime with a time zone, not {reprlib.repr(when)}", field)
+        given = f"{when} without one" if isinstance(when, datetime) else reprlib.repr(when)
+        raise invalid(f"use a datetime with a time zone, not {given}", field)
     return when - _EPOCH
 
 
