@@ -28,7 +28,7 @@
 #   import   keelctl import against batches, and its memory with IMPORT_ROWS (200000) and
 #            ten times as many
 #   jobs     ownership, the change feed and timers; JOBS_FLAGS are those of `ksbench jobs`
-#   quota    a job's writes beside one that sends ten times its quota
+#   quota    a job's writes beside one that sends ten times its quota, or stays within it
 #   python   the Python client against the Go client
 #   console  writes with and without an open web console
 #   ageing   each kind of state after a million changes against after 10,000
@@ -347,7 +347,11 @@ run_quota() {
     cluster_is_up=""
     fresh
     part quota "three nodes, $shards shards, single writes"
-    ks quota --endpoints "$endpoints" --quota "${QUOTA:-1000}" --duration "${seconds}s"
+    local flags
+    for flags in "--factor 10" "--factor 0.65" "--factor 10 --quota 100"; do
+        # shellcheck disable=SC2086
+        ks quota --endpoints "$endpoints" --duration "${seconds}s" $flags
+    done
 }
 
 run_python() {
