@@ -24,7 +24,7 @@ func TestDeclarationsAreRefusedByField(t *testing.T) {
 		{"name", base.ErrInvalid, func(d *state.Declaration) { d.Name = "\xFF" }},
 		{"name", base.ErrInvalid, func(d *state.Declaration) { d.Name = string(bytes.Repeat([]byte("n"), 129)) }},
 		{"kind", base.ErrInvalid, func(d *state.Declaration) { d.Kind = 0 }},
-		{"kind", base.ErrInvalid, func(d *state.Declaration) { d.Kind = 7 }},
+		{"kind", base.ErrInvalid, func(d *state.Declaration) { d.Kind = state.KindFeed + 1 }},
 		{"key_type", base.ErrInvalid, func(d *state.Declaration) { d.KeyType = keygroup.Float64 }},
 		{"key_type", base.ErrInvalid, func(d *state.Declaration) { d.KeyType = keygroup.Type{} }},
 		{"user_key_type", base.ErrInvalid, func(d *state.Declaration) { d.UserKeyType = keygroup.String }},
@@ -188,7 +188,7 @@ func TestQueriesAreRefusedByField(t *testing.T) {
 		field string
 	}{
 		{valueState, e.at(valueState, "k").query(0), base.ErrInvalid, "kind"},
-		{valueState, e.at(valueState, "k").query(8), base.ErrInvalid, "kind"},
+		{valueState, e.at(valueState, "k").query(state.QueryWatermark + 1), base.ErrInvalid, "kind"},
 		{listState, e.at(listState, "k").query(state.QueryGet), base.ErrWrongKind, "kind"},
 		{valueState, e.at(valueState, "k").query(state.QueryPage), base.ErrWrongKind, "kind"},
 		{sumState, e.at(sumState, "k").query(state.QueryContains), base.ErrWrongKind, "kind"},
