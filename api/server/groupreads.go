@@ -78,6 +78,13 @@ func (s *Server) readWaiting(ctx context.Context, c *connection, r *keelstatepb.
 	}
 }
 
+func awaitOf(answers []state.Answer) func(context.Context) {
+	if len(answers) != 1 || answers[0].Groups == nil {
+		return nil
+	}
+	return answers[0].Groups.Await
+}
+
 // completePositions adds to the answers of changes what the shard does not know or repeat.
 func (s *Server) completePositions(req *cluster.ReadRequest, out *keelstatepb.ReadResult) {
 	for i, a := range out.Answers {

@@ -183,7 +183,7 @@ func (s *Server) read(ctx context.Context, c *connection, r *keelstatepb.ReadReq
 	return out, bytes, err
 }
 
-// readReply is read that also returns cluster.ReadReply.Await.
+// readReply is read that also returns state.GroupAnswer.Await.
 func (s *Server) readReply(ctx context.Context, c *connection, r *keelstatepb.ReadRequest) (*keelstatepb.ReadResult, int, func(context.Context), error) {
 	req, err := readRequest(r)
 	if err == nil {
@@ -209,7 +209,7 @@ func (s *Server) readReply(ctx context.Context, c *connection, r *keelstatepb.Re
 		}
 		if room.grow(bytes) == nil {
 			room.keep(bytes)
-			return out, bytes, reply.Await, nil
+			return out, bytes, awaitOf(reply.Answers), nil
 		}
 		// Waiting with the answer in hand would exceed the budget: read it again.
 		want = bytes + bytes/16

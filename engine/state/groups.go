@@ -1,6 +1,7 @@
 package state
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/keelstate/keelstate/engine"
@@ -46,6 +47,9 @@ type GroupAnswer struct {
 	More bool
 	// Bytes is roughly the size of what the page holds.
 	Bytes int
+	// Await is set by a replica if its one query found no due timers or changes. It returns when
+	// another read may find some, or the context ends.
+	Await func(context.Context)
 }
 
 // GroupOwner is a job's record of a key group. After a change of the incarnation it has no worker.

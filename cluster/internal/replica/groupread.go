@@ -45,9 +45,9 @@ func (r *Replica) prepareQuery(ctx context.Context, route Route, q *state.Query,
 	return v.RequireVersion(meta.Version4, "reading a range or a watermark")
 }
 
-// awaiter returns ReadReply.Await for an answer from h.
+// awaiter returns GroupAnswer.Await for an answer from h.
 func (r *Replica) awaiter(h *raftfsm.Header, q *state.Query, a *state.Answer) func(context.Context) {
-	if a.Groups == nil || a.Found || q.Kind != state.QueryDueTimers && (q.Kind != state.QueryChanges || q.Groups.Feed.Start == state.FeedNow) {
+	if a.Found || q.Kind != state.QueryDueTimers && (q.Kind != state.QueryChanges || q.Groups.Feed.Start == state.FeedNow) {
 		return nil
 	}
 	id, sequence, timers := q.State, h.Sequence, q.Kind == state.QueryDueTimers

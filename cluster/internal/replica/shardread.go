@@ -133,8 +133,8 @@ func (r *Replica) answerFrom(ctx context.Context, v *raftfsm.ReadView, req *Read
 		_ = r.Suspect(err)
 	}
 	reply.Errs = failed
-	if len(queries) == 1 && failed[0] == nil {
-		reply.Await = r.awaiter(v.Header, queries[0], &reply.Answers[0])
+	if len(queries) == 1 && failed[0] == nil && reply.Answers[0].Groups != nil {
+		reply.Answers[0].Groups.Await = r.awaiter(v.Header, queries[0], &reply.Answers[0])
 	}
 	return reply, nil
 }

@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"context"
 	"time"
 
 	"github.com/keelstate/keelstate/engine/state"
@@ -38,9 +37,6 @@ type ReadReply struct {
 	Answers []state.Answer
 	Errs    []error
 	Token   raftfsm.Token
-	// Await is set if the one query found no due timers or changes. It returns when another
-	// read may find some, or the context ends.
-	Await func(context.Context)
 }
 
 // Hash is one replica's hash at an index that all replicas share.
