@@ -12,12 +12,8 @@ import (
 	"github.com/keelstate/keelstate/keygroup"
 )
 
-const (
-	// changesPerPage is the most that a shard gives; its bytes usually end a page first.
-	changesPerPage = 10_000
-	// busyFeedGap lets changes gather while they come faster than pages. A page costs a shard more than a write.
-	busyFeedGap = 4 * time.Millisecond
-)
+// changesPerPage is the most that a shard gives; its bytes usually end a page first.
+const changesPerPage = 10_000
 
 // wirePage is a page before it is decoded.
 type wirePage struct {
@@ -244,12 +240,8 @@ func (r *feedReader) follow(ctx context.Context, runs feed.Runs, ended bool) (er
 		if ended {
 			wait = r.pollWait()
 		}
-		next := time.Now().Add(busyFeedGap)
 		if !r.send(ctx, part) {
 			return nil
-		}
-		if len(part.changes) > 1 && !a.GetMore() {
-			time.Sleep(time.Until(next))
 		}
 	}
 }

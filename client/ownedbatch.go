@@ -98,15 +98,8 @@ type ownedWrite struct {
 	// Only then may a refused batch be taken back; otherwise the next one could pass it.
 	awaited bool
 	// undo has what the batch changed in the owner's progress.
-	undo  progress
-	moved []move
-}
-
-// move is a key group that a batch gives a position.
-type move struct {
-	at   int // in places
-	from groupPlace
-	to   uint32 // in the batch's positions
+	undo     progress
+	replaced map[int]groupPlace
 }
 
 func (o *Owner) start(ctx context.Context, b *Batch, during *era) *Pending {
@@ -162,11 +155,11 @@ type plan struct {
 	sent *Batch
 	// to is the position of key groups that are not ahead of it; nil for a batch without one.
 	to *position
-	// merged has what follows each position of a former owner that had read further.
-	merged    map[*position]*position
+	// after has the index in positions that follows each position met.
+	after     map[*position]uint32
 	positions []*position
 	groups    []keygroup.Group
-	moved     []move
+	replaced  map[int]groupPlace
 }
 
 // planLocked returns the batch to send, and takes it as applied.
@@ -182,7 +175,7 @@ func (o *Owner) planLocked(b *Batch, w *ownedWrite) (*Batch, error) {
 		p.to = &position{bytes: read.Encode(), offsets: read, own: true}
 	}
 	if w.moves = p.to != nil; w.moves {
-		p.moved = make([]move, 0, min(len(b.mutations), o.groups.Len()))
+		p.after, p.replaced = map[*position]uint32{}, make(map[int]groupPlace, min(len(b.mutations), o.groups.Len()))
 	}
 	for i := range b.mutations {
 		var from record
@@ -198,19 +191,19 @@ func (o *Owner) planLocked(b *Batch, w *ownedWrite) (*Batch, error) {
 	if !w.moves {
 		return p.sent, nil
 	}
-	w.undo = o.progress
+	w.undo, w.replaced = o.progress, p.replaced
 	if p.to.own && !b.atomic && len(b.preconditions) == 0 {
 		if err := p.advanceIdle(); err != nil {
 			return nil, err
 		}
 	}
 	o.step++
-	o.latest, w.step, w.moved = w, o.step, p.moved
+	o.latest, w.step = w, o.step
 	if p.to.own {
 		o.read = p.to.offsets
 	}
-	for _, m := range p.moved {
-		o.places[m.at] = groupPlace{step: o.step, position: p.positions[m.to]}
+	for at, old := range p.replaced {
+		o.places[at] = groupPlace{o.step, p.positions[p.after[old.position]]}
 	}
 	return p.sent, nil
 }
@@ -231,14 +224,10 @@ func (p *plan) place(i int, m Mutation, from record) error {
 	}
 	m.pb = copyMutation(m.pb, uint32(i))
 	if m.pb.Follows = old.step; p.to != nil {
-		if !p.moves(at) {
-			to, err := p.following(old.position)
-			if err != nil {
-				return err
-			}
-			p.places[at].move, p.moved = len(p.moved), append(p.moved, move{at, old, to})
+		if m.pb.Position, err = p.following(old.position); err != nil {
+			return err
 		}
-		m.pb.Position = p.moved[p.places[at].move].to
+		p.replaced[at] = old
 	}
 	if m.group == nil {
 		p.groups[i], m.group = g, &p.groups[i]
@@ -247,27 +236,18 @@ func (p *plan) place(i int, m Mutation, from record) error {
 	return nil
 }
 
-// moves reports whether the plan has a move of a place.
-func (p *plan) moves(at int) bool {
-	i := p.places[at].move
-	return i < len(p.moved) && p.moved[i].at == at
-}
-
 // following returns the index of the position that a key group has after the batch.
 func (p *plan) following(old *position) (uint32, error) {
+	if i, known := p.after[old]; known {
+		return i, nil
+	}
 	next := p.to
 	if p.to.own && old.err != nil {
 		return 0, old.err
 	}
-	if p.to.own && !old.own && !p.to.offsets.Covers(old.offsets) {
-		if next = p.merged[old]; next == nil {
-			offsets := old.offsets.Merged(p.to.offsets)
-			next = &position{bytes: offsets.Encode(), offsets: offsets}
-			if p.merged == nil {
-				p.merged = map[*position]*position{}
-			}
-			p.merged[old] = next
-		}
+	if p.to.own && !old.own && !p.to.offsets.Covers(old.offsets) { // a former owner had read further
+		merged := old.offsets.Merged(p.to.offsets)
+		next = &position{bytes: merged.Encode(), offsets: merged}
 	}
 	i := slices.Index(p.positions, next)
 	if i < 0 {
@@ -277,6 +257,7 @@ func (p *plan) following(old *position) (uint32, error) {
 		i, p.positions = len(p.positions), append(p.positions, next)
 		p.sent.claim.Positions = append(p.sent.claim.Positions, next.bytes)
 	}
+	p.after[old] = uint32(i)
 	return uint32(i), nil
 }
 
@@ -287,7 +268,7 @@ func (p *plan) advanceIdle() error {
 		return nil
 	}
 	for room := min(idlePerBatch, maxRequestMutations-len(p.sent.mutations)); room > 0 && p.idle < len(p.places); p.idle++ {
-		if p.moves(p.idle) || p.places[p.idle].offsets.Covers(p.to.offsets) {
+		if _, touched := p.replaced[p.idle]; touched || p.places[p.idle].offsets.Covers(p.to.offsets) {
 			continue
 		}
 		p.sent.mutations, room = append(p.sent.mutations, Mutation{}), room-1
@@ -333,8 +314,8 @@ func (w *ownedWrite) finish(r Result, err error) (Result, error) {
 	defer o.mu.Unlock()
 	if unchanged && w.awaited && o.latest == w {
 		o.progress, o.latest = w.undo, nil
-		for _, m := range w.moved {
-			o.places[m.at] = m.from
+		for at, old := range w.replaced {
+			o.places[at] = old
 		}
 		w.moves = false
 	}

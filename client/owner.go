@@ -54,8 +54,6 @@ type progress struct {
 type groupPlace struct {
 	step uint64
 	*position
-	// move is its index in plan.moved, if the entry there names it. That saves a map per batch.
-	move int
 }
 
 // position is immutable, and shared by the key groups that are at it.
@@ -213,7 +211,7 @@ func (o *Owner) load(ctx context.Context, step uint64) error {
 		if shared[string(g.Position)] == nil {
 			shared[string(g.Position)] = positionOf(g.Position)
 		}
-		loaded.places = append(loaded.places, groupPlace{step: g.step, position: shared[string(g.Position)]})
+		loaded.places = append(loaded.places, groupPlace{g.step, shared[string(g.Position)]})
 	}
 	if len(loaded.places) != o.groups.Len() {
 		return newError(ErrFenced, OutcomeNotApplied, "another worker has just acquired one of the key groups, or the cluster was rolled back; stop this worker")

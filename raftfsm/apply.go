@@ -30,9 +30,6 @@ func (m *Machine) applyEntry(e *Entry, out *Outcome) error {
 		if err := m.command.Decode(e.Command); err != nil {
 			return &UnreadableCommand{Index: e.Index, Cause: err}
 		}
-		if m.command.Kind != CommandWrite {
-			m.feeds.flush(m.tx)
-		}
 		if c := &m.command; c.Kind == CommandRollback && m.core.initialised {
 			if out.Err = m.core.mayRollBack(&c.Rollback); out.Err == nil {
 				return m.rollBack(e, c.Rollback, out)
@@ -303,9 +300,6 @@ func (m *Machine) execute(r *Request, ms []Mutation) (decided, error) {
 			}
 			return refused(refusal(err, i, fmt.Sprintf("preconditions[%d]", i)))
 		}
-	}
-	if len(m.feeds.held) > 0 && slices.ContainsFunc(ms, func(mu Mutation) bool { return mu.Op == state.OpFeedTrim }) {
-		m.feeds.flush(m.tx)
 	}
 	mark := m.tx.Mark()
 	for i := range ms {

@@ -1,11 +1,9 @@
 package raftfsm
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"math"
-	"slices"
 	"sync/atomic"
 
 	"github.com/keelstate/keelstate/engine"
@@ -14,28 +12,16 @@ import (
 	"github.com/keelstate/keelstate/internal/state/feed"
 )
 
-const (
-	// keepChangeBytes is the largest buffer that a key group keeps between requests.
-	keepChangeBytes = 4 << 10
-	// holdChangeBytes bounds the rows that wait for the end of an engine batch.
-	holdChangeBytes = 512 << 10
-)
+// keepChangeBytes is the largest buffer that a key group keeps between requests.
+const keepChangeBytes = 4 << 10
 
 // feeds collects the changes of a request and writes them as one row per feed and key group.
 type feeds struct {
 	// bySource is replaced, never changed, because readers use it too.
 	bySource atomic.Pointer[map[engine.FamilyID]*feedEnds]
-	// held are rows of applied requests that are not in the batch yet. Their changes are in arena.
-	held  []heldRow
-	arena []byte
 	// The rest is of the request that is being executed.
 	open  []*logEnd
 	bytes int
-}
-
-type heldRow struct {
-	end *logEnd
-	row state.FeedRow
 }
 
 // feedEnds has the end of each key group's log in one feed, once it was written to.
@@ -52,7 +38,6 @@ type logEnd struct {
 
 	log    state.FeedLog
 	source engine.FamilyID
-	group  keyGroup
 	next   state.FeedRow // Total is that of the last row, and the rest is of the request
 }
 
@@ -109,7 +94,7 @@ func (f *feeds) begin() {
 func (m *Machine) applyWatched(f *feedEnds, d *state.Declaration, mu *state.Mutation, stamp state.Stamp) error {
 	end := f.ends[mu.Group].Load()
 	if end == nil {
-		end = &logEnd{log: m.layout.FeedLog(f.id, mu.Group), source: d.ID, group: mu.Group}
+		end = &logEnd{log: m.layout.FeedLog(f.id, mu.Group), source: d.ID}
 		last, err := end.log.Last(m.tx)
 		if err != nil {
 			return err
@@ -133,34 +118,12 @@ func (m *Machine) applyWatched(f *feedEnds, d *state.Declaration, mu *state.Muta
 
 // writeChanges adds the rows of a request that was applied (FD1).
 func (m *Machine) writeChanges() {
-	f := &m.feeds
-	for _, end := range f.open {
+	for _, end := range m.feeds.open {
 		end.next.Total += uint64(len(end.next.Changes)) + feed.RowBytes
 		end.next.ClockMs = m.core.clockMs
-		row, at := end.next, len(f.arena)
-		f.arena = append(f.arena, row.Changes...)
-		row.Changes = f.arena[at:]
-		f.held = append(f.held, heldRow{end, row})
-		end.newest.Store(row.Sequence)
+		end.log.Put(m.tx, &end.next)
+		end.newest.Store(end.next.Sequence)
 		m.news.note(end.source)
-	}
-	if len(f.arena) >= holdChangeBytes {
-		f.flush(m.tx)
-	}
-}
-
-// flush puts the held rows into the batch, before it is written and before anything reads or
-// removes a feed's rows. It sorts them, because a memtable inserts neighbours much faster.
-func (f *feeds) flush(tx *engine.Txn) {
-	slices.SortFunc(f.held, func(a, b heldRow) int {
-		return cmp.Or(cmp.Compare(a.end.source, b.end.source), cmp.Compare(a.end.group, b.end.group), cmp.Compare(a.row.Sequence, b.row.Sequence))
-	})
-	for i := range f.held {
-		f.held[i].end.log.Put(tx, &f.held[i].row)
-	}
-	clear(f.held)
-	if f.held, f.arena = f.held[:0], f.arena[:0]; cap(f.arena) > 2*holdChangeBytes {
-		f.arena = nil
 	}
 }
 

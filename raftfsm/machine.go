@@ -259,7 +259,6 @@ func (m *Machine) commit() error {
 		return nil
 	}
 	b := m.tx.Batch()
-	m.feeds.flush(m.tx)
 	m.flushOwners(b)
 	m.sessions.flush(func(s *session) {
 		m.scratch = appendSessionKey(m.scratch[:0], s.id, s.rng)

@@ -2,7 +2,6 @@ package raftfsm
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/binary"
 	"fmt"
 	"slices"
@@ -165,7 +164,6 @@ func (m *Machine) advanceOwner(r *Request, ms []Mutation) {
 }
 
 func (m *Machine) flushOwners(b *engine.Batch) {
-	slices.SortFunc(m.owners.dirty, func(a, b *ownerRow) int { return cmp.Or(cmp.Compare(a.job, b.job), cmp.Compare(a.group, b.group)) })
 	for _, row := range m.owners.dirty {
 		if m.decls[row.job] != nil {
 			m.scratch = row.Append(engine.AppendHeader(m.scratch[:0], engine.Header{Codec: state.CodecVersion, Sequence: row.sequence}))
