@@ -1,6 +1,7 @@
 package keel
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/keelstate/keelstate/api/keelstatepb"
@@ -57,6 +58,7 @@ func (r *feedReader) scanContent(ctx context.Context, runs *feed.Runs, rest *Key
 	}
 	req := &keelstatepb.ScanRequest{State: r.decl.ID, Expiry: true, Incarnation: r.start.Incarnation}
 	first := true
+	var unreadable *Error
 	_, more, e := r.scanOnce(ctx, req, *rest, 0, true, func(p *keelstatepb.ScanPage) bool {
 		var part feedPart
 		scanned, sequence := KeyGroups{Lo: rest.Lo, Hi: keygroup.Group(req.Range.Hi)}, p.GetToken().GetSequence()
@@ -72,7 +74,11 @@ func (r *feedReader) scanContent(ctx context.Context, runs *feed.Runs, rest *Key
 			part.changes = append(part.changes, c)
 		}
 		if rest.Lo = scanned.Hi; len(p.GetCursor()) > 0 {
-			rest.Lo, _ = cursorGroup(p.GetCursor(), r.topo.Load().table.M())
+			var ok bool
+			if rest.Lo, ok = cursorGroup(p.GetCursor(), r.topo.Load().table.M()); !ok || !scanned.Contains(rest.Lo) {
+				unreadable = newError(ErrUnsupported, OutcomeNotApplied, "the node's scan has a cursor that this client does not know; upgrade it")
+				return false
+			}
 		}
 		part.runs = part.runs.Add(runOf(KeyGroups{Lo: scanned.Lo, Hi: rest.Lo}, feed.Following, sequence))
 		part.runs = part.runs.Add(runOf(KeyGroups{Lo: rest.Lo, Hi: min(rest.Lo+1, scanned.Hi)}, feed.Partial, 0))
@@ -81,7 +87,7 @@ func (r *feedReader) scanContent(ctx context.Context, runs *feed.Runs, rest *Key
 		return r.send(ctx, part)
 	})
 	if !more {
-		return deadlineError(ctx.Err(), OutcomeNotApplied)
+		return cmp.Or(unreadable, deadlineError(ctx.Err(), OutcomeNotApplied))
 	}
 	return e
 }

@@ -75,8 +75,7 @@ func (c *Client) callQuotas(ctx context.Context, f func(context.Context, keelsta
 		return f(ctx, keelstatepb.NewQuotasClient(conn))
 	})
 	if errors.Is(err, ErrUnsupported) { // the node's build has no such service
-		return NewError(ErrPrecondition, OutcomeNotApplied, "cluster_version",
-			"quotas need cluster version 4; upgrade every node, then run: keelctl cluster upgrade finalize")
+		return needsVersion4("a quota", OutcomeNotApplied)
 	}
 	return err
 }
