@@ -128,6 +128,10 @@ func (v *View) StateByID(id uint32) *Declaration { d, _ := v.statesByID.Get(id);
 // States returns all declared states in the order of their numbers.
 func (v *View) States() []*Declaration { return v.statesByID.Values() }
 
+// StatesTag is equal for two views only if they have the same states. Unlike the revision, it
+// does not change with sessions or broadcast writes.
+func (v *View) StatesTag() any { return v.statesByID }
+
 // Dropped returns the dropped states that not every shard is known to have
 // dropped, in the order of their numbers.
 func (v *View) Dropped() []*Declaration { return v.dropped.Values() }

@@ -21,17 +21,17 @@ type feeding struct {
 	trimming  atomic.Bool
 }
 
-// knownFeeds are those of one revision of the metadata, in the order of their ids.
+// knownFeeds are those of one set of states, in the order of their ids.
 type knownFeeds struct {
-	revision base.Revision
-	all      []feed.Settings
+	states any
+	all    []feed.Settings
 }
 
 func (f *feeding) in(v *meta.View) []feed.Settings {
-	if k := f.known.Load(); k != nil && k.revision == v.Revision() {
+	if k := f.known.Load(); k != nil && k.states == v.StatesTag() {
 		return k.all
 	}
-	k := &knownFeeds{revision: v.Revision()}
+	k := &knownFeeds{states: v.StatesTag()}
 	for _, d := range v.States() {
 		if settings, err := v.Feed(d); err == nil && settings.On() { // listing the states reports the error
 			k.all = append(k.all, settings)
