@@ -17,9 +17,9 @@ var ErrCursorExpired error = base.ErrCursorExpired
 
 // Feed is the retention of a state's change feed; see docs/change-feed.md. It needs cluster version 4.
 type Feed struct {
-	// MaxAge is from 1 s to 100 years; 0 means 24 hours.
+	// MaxAge is from 1 s to 100 years; 0 keeps an existing feed's, and is 24 hours for a new one.
 	MaxAge time.Duration
-	// MaxBytes is for all shards together, from 1 MiB; 0 means 1 GiB.
+	// MaxBytes is for all shards together, from 1 MiB; 0 likewise, with 1 GiB.
 	MaxBytes uint64
 	// ID is given by the cluster whenever the feed is switched on.
 	ID uint32

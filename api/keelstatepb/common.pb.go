@@ -596,8 +596,8 @@ func (x *Declaration) GetRemoveFeed() bool {
 type Feed struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Id             uint32                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`                                               // given by the cluster whenever the feed is switched on; ignored in requests
-	RetentionMs    uint64                 `protobuf:"varint,2,opt,name=retention_ms,json=retentionMs,proto3" json:"retention_ms,omitempty"`          // from 1 s to 100 years; 0 in requests means 24 h
-	RetentionBytes uint64                 `protobuf:"varint,3,opt,name=retention_bytes,json=retentionBytes,proto3" json:"retention_bytes,omitempty"` // over all shards, from 1 MiB; 0 in requests means 1 GiB
+	RetentionMs    uint64                 `protobuf:"varint,2,opt,name=retention_ms,json=retentionMs,proto3" json:"retention_ms,omitempty"`          // from 1 s to 100 years; 0 in requests keeps an existing feed's, or means 24 h
+	RetentionBytes uint64                 `protobuf:"varint,3,opt,name=retention_bytes,json=retentionBytes,proto3" json:"retention_bytes,omitempty"` // over all shards, from 1 MiB; 0 likewise, or 1 GiB
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }

@@ -48,10 +48,13 @@ func DeclareWithFeedTxn(v *View, want Declaration, settings feed.Settings) (txn 
 	case have == nil:
 	case settings.Remove:
 		b.dropState(v, have)
-	case settings.On() && have.FunctionParams != settings.Params():
+	case settings.On():
+		var old feed.Settings
+		old, err = v.Feed(decl)
 		next := *have
-		next.FunctionParams = settings.Params()
-		b.replace(kindState, feedKey(decl), have.Revision, next)
+		if next.FunctionParams = settings.Over(old).Params(); next.FunctionParams != have.FunctionParams {
+			b.replace(kindState, feedKey(decl), have.Revision, next)
+		}
 	}
 	if err == nil {
 		err = b.err

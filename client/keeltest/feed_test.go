@@ -276,6 +276,13 @@ func TestBadCursorsAndSettingsAreRefused(t *testing.T) {
 	if noError(t, err, from(cursor)); got.Feed.MaxAge != time.Minute {
 		t.Errorf("%+v", got.Feed)
 	}
+	for _, given := range []keel.Feed{{MaxBytes: 5 << 30}, {}} { // as a job does at each start
+		d.Feed = &given
+		got, _, err = c.client.Declare(ctx, d)
+		if noError(t, err); got.Feed.MaxAge != time.Minute || got.Feed.MaxBytes != 5<<30 {
+			t.Errorf("after declaring %+v: %+v", given, got.Feed)
+		}
+	}
 	d.Feed, d.RemoveFeed = nil, true
 	for _, err = range c.count.Watch(ctx, keel.WatchOptions{}) {
 		_, _, off := c.client.Declare(ctx, d)

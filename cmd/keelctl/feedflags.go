@@ -1,8 +1,6 @@
 package main
 
 import (
-	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -71,22 +69,6 @@ func parseFeedBytes(text string) uint64 {
 		return 0
 	}
 	return n << shift
-}
-
-// keepRetention fills in what the flags leave out from the state's present feed. The defaults
-// may be lower, and would then delete changes that readers need.
-func keepRetention(ctx context.Context, c *keel.Client, d keel.Declaration) error {
-	if d.Feed == nil {
-		return nil
-	}
-	old, err := c.FindState(ctx, d.Keyspace, d.Name)
-	if errors.Is(err, keel.ErrUndeclared) {
-		return nil
-	}
-	if err == nil && old.Feed != nil {
-		d.Feed.MaxAge, d.Feed.MaxBytes = cmp.Or(d.Feed.MaxAge, old.Feed.MaxAge), cmp.Or(d.Feed.MaxBytes, old.Feed.MaxBytes)
-	}
-	return err
 }
 
 func feedFields(f *keel.Feed) record {

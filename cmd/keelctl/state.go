@@ -91,9 +91,6 @@ func (a *app) stateDeclare() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := keepRetention(ctx, client, d); err != nil {
-				return err
-			}
 			got, created, err := client.Declare(ctx, d)
 			if err != nil {
 				return err

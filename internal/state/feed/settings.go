@@ -28,12 +28,26 @@ type Settings struct {
 	RetentionMs, RetentionBytes uint64
 	// Remove asks to switch the feed off.
 	Remove bool
+	// KeepMs and KeepBytes say that a request left a limit out, so it has the default.
+	KeepMs, KeepBytes bool
 }
 
-// Requested returns the settings for a retention in which 0 stands for the default.
+// Requested returns the settings for a retention in which 0 leaves a limit out.
 func Requested(ms, bytes uint64) (Settings, error) {
-	s := Settings{RetentionMs: cmp.Or(ms, defaultMs), RetentionBytes: cmp.Or(bytes, defaultBytes)}
+	s := Settings{RetentionMs: cmp.Or(ms, defaultMs), RetentionBytes: cmp.Or(bytes, defaultBytes), KeepMs: ms == 0, KeepBytes: bytes == 0}
 	return s, s.Validate()
+}
+
+// Over returns the requested settings for a feed that exists. A default must not replace a limit,
+// or every start of a job would undo a longer retention and delete changes.
+func (s Settings) Over(old Settings) Settings {
+	if s.KeepMs {
+		s.RetentionMs = old.RetentionMs
+	}
+	if s.KeepBytes {
+		s.RetentionBytes = old.RetentionBytes
+	}
+	return s
 }
 
 // On reports whether there is a feed.

@@ -36,15 +36,19 @@ class TTL:
 
 @dataclass(frozen=True)
 class Feed:
-    """The retention of a change feed; see docs/change-feed.md. `max_bytes` is for all shards together."""
+    """The retention of a change feed; see docs/change-feed.md. `max_bytes` is for all shards together.
 
-    max_age: timedelta = timedelta(hours=24)
-    max_bytes: int = 1 << 30
+    None keeps the limit of an existing feed. A new one gets 24 hours and 1 GiB.
+    """
+
+    max_age: timedelta | None = None
+    max_bytes: int | None = None
 
     def __post_init__(self) -> None:
-        if not isinstance(self.max_age, timedelta) or self.max_age < timedelta(seconds=1):
+        age, size = self.max_age, self.max_bytes
+        if age is not None and (not isinstance(age, timedelta) or age < timedelta(seconds=1)):
             raise invalid(f"use a timedelta from 1 s to 100 years, not {self.max_age!r}", "feed.max_age")
-        if type(self.max_bytes) is not int or not 1 << 20 <= self.max_bytes < 1 << 63:
+        if size is not None and (type(size) is not int or not 1 << 20 <= size < 1 << 63):
             raise invalid(f"use a number of bytes from 1 MiB, not {self.max_bytes!r}", "feed.max_bytes")
 
 
@@ -145,11 +149,14 @@ class KeyspaceCore(Generic[K]):
                 refresh_on_read=ttl.refresh_on_read, event_time=ttl.event_time))
         # Look first: the caller may lack the role to declare.
         state = (await self._states()).get(name)
-        if feed is not None:  # a request's id is ignored
-            wanted.update(feed=common_pb2.Feed(
-                id=state.feed.id if state else 0, retention_ms=feed.max_age // MILLISECOND,
-                retention_bytes=feed.max_bytes))
-        if not state or any(getattr(state, field) != value for field, value in wanted.items()):
+        differs = not state or any(getattr(state, field) != value for field, value in wanted.items())
+        if feed is not None:
+            age, size = feed.max_age // MILLISECOND if feed.max_age else 0, feed.max_bytes or 0
+            wanted.update(feed=common_pb2.Feed(retention_ms=age, retention_bytes=size))
+            have = state.feed if state else common_pb2.Feed()
+            same = have.id and age in (0, have.retention_ms) and size in (0, have.retention_bytes)
+            differs = differs or not same
+        if not state or differs:
             state = await self._declare(name, **wanted)
         self._api.declared(state)
         return self._api, state.id, self._keys
