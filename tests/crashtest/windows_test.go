@@ -188,6 +188,8 @@ func TestKillJobsThatShareACluster(t *testing.T) {
 	for _, j := range jobs {
 		j.sleeper, j.workers = j.workers[0], j.workers[1:]
 		j.sleeper.Pause()
+		// On a slow machine it goes on waiting for its input instead, so that no lease or timeout ends it first.
+		defer time.AfterFunc(15*time.Second, j.sleeper.Resume).Stop()
 	}
 	generation([]int{3, 1, 2}, 10_000, "shard split 2", "shard split 3")
 	for _, j := range jobs {
@@ -197,6 +199,8 @@ func TestKillJobsThatShareACluster(t *testing.T) {
 		}
 	}
 	generation([]int{1, 3, 5}, 15_000, "shard merge 1 3")
+	_, err = c.ctl(strings.Fields("state declare origins days --kind list --value-type string --feed-age 7d")...)
+	noError(t, err)
 	jobs[0].python, jobs[1].python = true, false // positions mean the same in both languages
 	generation([]int{2, 4, 1}, len(lines), "shard split 4")
 	for _, j := range jobs {
@@ -206,6 +210,9 @@ func TestKillJobsThatShareACluster(t *testing.T) {
 			}
 		}
 		j.check(client)
+	}
+	if d, err := client.FindState(t.Context(), "origins", "days"); err != nil || d.Feed.MaxAge != 7*24*time.Hour {
+		t.Errorf("the workers' start has changed the retention to %+v: %v", d.Feed, err)
 	}
 	c.agree()
 	t.Run("bad input", func(t *testing.T) { checkBadFlights(t, c, client) })
