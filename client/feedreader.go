@@ -12,8 +12,12 @@ import (
 	"github.com/keelstate/keelstate/keygroup"
 )
 
-// changesPerPage is the most that a shard gives; its bytes usually end a page first.
-const changesPerPage = 10_000
+const (
+	// changesPerPage is the most that a shard gives; its bytes usually end a page first.
+	changesPerPage = 10_000
+	// busyFeedGap lets changes gather while they come faster than pages. A page costs a shard more than a write.
+	busyFeedGap = 4 * time.Millisecond
+)
 
 // wirePage is a page before it is decoded.
 type wirePage struct {
@@ -240,8 +244,12 @@ func (r *feedReader) follow(ctx context.Context, runs feed.Runs, ended bool) (er
 		if ended {
 			wait = r.pollWait()
 		}
+		next := time.Now().Add(busyFeedGap)
 		if !r.send(ctx, part) {
 			return nil
+		}
+		if len(part.changes) > 1 && !a.GetMore() {
+			time.Sleep(time.Until(next))
 		}
 	}
 }
