@@ -136,25 +136,30 @@ func TestIdleKeyGroupsAdvanceByThemselves(t *testing.T) {
 	}
 }
 
+// Each case has its own worker, because one that knows that it is fenced sends nothing more.
 func TestAReplacedWorkerWritesNothing(t *testing.T) {
-	s := keeltest.New(t, keeltest.Options{Shards: 2})
+	s, ctx := keeltest.New(t, keeltest.Options{Shards: 2}), t.Context()
 	c := newCounting(t, s)
-	old := c.acquire(0, 1)
-	c.read(old, "p", countedKeys)
-	next := ok(newCounting(t, s).job.Acquire(t.Context(), keel.KeyGroups{}, "the <new> one"))(t)
-	if next.Token() <= old.Token() {
-		t.Errorf("the tokens are %d and %d", old.Token(), next.Token())
-	}
-	for name, write := range map[string]func() error{
-		"with a position": func() error { return errOf(old.Batch().Record("p", 99, c.count.AddOp(1, 1)).Commit(t.Context())) },
-		"without":         func() error { return errOf(old.Batch().Add(c.count.ClearOp(2)).Commit(t.Context())) },
-		"flush":           func() error { return old.Flush(t.Context()) },
-		"reload":          func() error { return old.Reload(t.Context()) },
+	c.read(c.acquire(0, 1), "p", countedKeys)
+	for name, write := range map[string]func(*keel.Owner) error{
+		"with a position": func(o *keel.Owner) error { return errOf(o.Batch().Record("p", 99, c.count.AddOp(1, 1)).Commit(ctx)) },
+		"without":         func(o *keel.Owner) error { return errOf(o.Batch().Add(c.count.ClearOp(2)).Commit(ctx)) },
+		"flush":           func(o *keel.Owner) error { return o.Flush(ctx) },
+		"reload":          func(o *keel.Owner) error { return o.Reload(ctx) },
 	} {
-		t.Run(name, func(t *testing.T) { refused(t, write(), keel.ErrFenced, `"the <new> one"`, "stop this worker") })
+		old := c.acquire(0, 1)
+		next := ok(newCounting(t, s).job.Acquire(ctx, keel.KeyGroups{}, "the <new> one"))(t)
+		if next.Token() <= old.Token() {
+			t.Errorf("the tokens are %d and %d", old.Token(), next.Token())
+		}
+		t.Run(name, func(t *testing.T) {
+			for range 2 { // by the shard, then by the client
+				refused(t, write(old), keel.ErrFenced, `"the <new> one"`, "stop this worker")
+			}
+		})
+		c.wantEach(1)
+		noError(t, next.Flush(ctx))
 	}
-	c.wantEach(1)
-	noError(t, next.Flush(t.Context()))
 }
 
 func TestOfWorkersThatStartTogetherOneIsLeft(t *testing.T) {
