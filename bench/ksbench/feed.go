@@ -38,14 +38,14 @@ func (o *jobsBench) fedState(ctx context.Context) (*keel.Value[[]byte], error) {
 	return keel.DeclareValue(ctx, o.space.WithFeed(keel.Feed{}), "fed", keel.Bytes)
 }
 
-// listen returns once all readers have begun. A frozen one stops at its first change.
-func (o *jobsBench) listen(ctx context.Context, live, frozen int) (*audience, error) {
+// listen returns once all readers have begun.
+func (o *jobsBench) listen(ctx context.Context, live int) (*audience, error) {
 	const readersPerClient = 50
 	a := &audience{live: live, delay: newHistogram()}
 	ctx, a.stop = context.WithCancel(ctx)
 	a.group, a.ctx = errgroup.WithContext(ctx)
 	var state *keel.Value[[]byte]
-	for i := range live + frozen {
+	for i := range live {
 		if i%readersPerClient == 0 {
 			client, err := o.open(ctx)
 			if err == nil {
@@ -57,18 +57,15 @@ func (o *jobsBench) listen(ctx context.Context, live, frozen int) (*audience, er
 			}
 		}
 		begun, state := make(chan struct{}), state
-		a.group.Go(func() error { return a.read(state, i >= live, sync.OnceFunc(func() { close(begun) })) })
+		a.group.Go(func() error { return a.read(state, sync.OnceFunc(func() { close(begun) })) })
 		<-begun
 	}
 	return a, nil
 }
 
-func (a *audience) read(state *keel.Value[[]byte], frozen bool, begun func()) error {
+func (a *audience) read(state *keel.Value[[]byte], begun func()) error {
 	for page, err := range state.Watch(a.ctx, keel.WatchOptions{}) {
 		begun()
-		if frozen && len(page.Changes) > 0 {
-			<-a.ctx.Done()
-		}
 		if a.ctx.Err() != nil {
 			return nil
 		}
@@ -122,7 +119,7 @@ func (o *jobsBench) feed(ctx context.Context) error {
 	}
 	rate := func(state *keel.Value[[]byte], per, readers int) func() (float64, error) {
 		return func() (float64, error) {
-			a, err := o.listen(ctx, readers, 0)
+			a, err := o.listen(ctx, readers)
 			if err != nil {
 				return 0, err
 			}
@@ -144,12 +141,12 @@ func (o *jobsBench) feed(ctx context.Context) error {
 }
 
 // delays has clients write one key at a time with a gap. It returns the p99 in ms of a write, and of the time until a reader has it.
-func (o *jobsBench) delays(ctx context.Context, clients int, gap time.Duration, live, frozen int) (write, read float64, err error) {
+func (o *jobsBench) delays(ctx context.Context, clients int, gap time.Duration, readers int) (write, read float64, err error) {
 	state, err := o.fedState(ctx)
 	if err != nil {
 		return 0, 0, err
 	}
-	a, err := o.listen(ctx, live, frozen)
+	a, err := o.listen(ctx, readers)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -181,7 +178,7 @@ func (o *jobsBench) delay(ctx context.Context) error {
 	for _, clients := range []int{1, 64} {
 		for range o.rounds {
 			load := loadAverage()
-			write, read, err := o.delays(ctx, clients, 0, 1, 0)
+			write, read, err := o.delays(ctx, clients, 0, 1)
 			if err == nil {
 				err = o.show("delay", fmt.Sprintf("%d clients", clients), load, figure{"write p99 ms", write}, figure{"until read", read / write})
 			}
@@ -193,13 +190,18 @@ func (o *jobsBench) delay(ctx context.Context) error {
 	return nil
 }
 
-// readers compares the delay of 900 readers with and without 100 frozen ones.
+// readers compares the delay of live readers without and with frozen ones. Together they are 1,000.
 func (o *jobsBench) readers(ctx context.Context) error {
+	live := max(1000-o.frozen, 1)
 	beside := func(frozen int) func() (float64, error) {
-		return func() (float64, error) {
-			_, read, err := o.delays(ctx, 1, 50*time.Millisecond, 900, frozen)
-			return read, err
+		return func() (read float64, err error) {
+			f, err := o.freeze(ctx, frozen)
+			if err == nil {
+				_, read, err = o.delays(ctx, 1, 50*time.Millisecond, live)
+			}
+			return read, errors.Join(err, f.close())
 		}
 	}
-	return o.compare("readers", "900 readers, 20 writes/s", side{"p99 ms", beside(0)}, side{"beside 100 frozen", beside(100)})
+	return o.compare("readers", fmt.Sprintf("%d readers, 20 writes/s", live), side{"p99 ms", beside(0)},
+		side{fmt.Sprintf("beside %d frozen", o.frozen), beside(o.frozen)})
 }

@@ -21,6 +21,7 @@ type jobsBench struct {
 	common
 	parts, sizes string
 	rounds, keys int
+	frozen       int
 	duration     time.Duration
 
 	client *keel.Client
@@ -35,6 +36,7 @@ func jobsCommand() *cobra.Command {
 	cmd.Flags().StringVar(&o.parts, "parts", "owned,feed,delay,readers,timers", "what to measure")
 	cmd.Flags().StringVar(&o.sizes, "per", "1,100,2000", "keys of a batch")
 	cmd.Flags().IntVar(&o.keys, "keys", 100_000, "number of keys that writes choose from")
+	cmd.Flags().IntVar(&o.frozen, "frozen", 100, "how many of 1,000 readers are frozen")
 	cmd.Flags().IntVar(&o.rounds, "rounds", 15, "how often each case is measured")
 	cmd.Flags().DurationVar(&o.duration, "time", time.Second, "how long each measurement takes")
 	return cmd
@@ -128,6 +130,7 @@ func (o *jobsBench) pipeline(ctx context.Context, per int, batch func() *keel.Ba
 }
 
 // owned compares plain writes with fenced ones, and with those that also store their position.
+// Plain writes are measured twice, which shows the noise.
 func (o *jobsBench) owned(ctx context.Context) error {
 	state, err := keel.DeclareValue(ctx, o.space, "value", keel.Bytes)
 	if err != nil {
@@ -154,6 +157,7 @@ func (o *jobsBench) owned(ctx context.Context) error {
 	return o.forSizes(func(per int, of string) error {
 		return o.compare("owned", of,
 			side{"plain keys/s", func() (float64, error) { return o.pipeline(ctx, per, o.client.Batch, add) }},
+			side{"plain again", func() (float64, error) { return o.pipeline(ctx, per, o.client.Batch, add) }},
 			side{"fenced", func() (float64, error) { return o.pipeline(ctx, per, owner.Batch, add) }},
 			side{"with positions", func() (float64, error) { return o.pipeline(ctx, per, owner.Batch, record) }})
 	})
