@@ -85,6 +85,13 @@ func (a *account) tryTake(n int) bool {
 	return ok
 }
 
+// takeSpare takes n bytes if half of the budget stays free.
+func (a *account) takeSpare(n int) bool {
+	a.of.mu.Lock()
+	defer a.of.mu.Unlock()
+	return a.of.used+n <= a.of.limitNow()/2 && a.tryTakeLocked(n)
+}
+
 // take waits for n bytes. ctx must end when the connection does.
 func (a *account) take(ctx context.Context, n int) error {
 	b := a.of

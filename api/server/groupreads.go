@@ -14,7 +14,10 @@ import (
 
 // Queries of key groups: owners, due timers, changes and watermarks.
 
-const maxWait = 10 * time.Second
+const (
+	maxWait        = 10 * time.Second
+	smallPageBytes = 32 << 10
+)
 
 // groupQuery returns nil for a query without key groups.
 func groupQuery(q *keelstatepb.Query) (*state.GroupQuery, *base.Error) {
@@ -76,6 +79,17 @@ func (s *Server) readWaiting(ctx context.Context, c *connection, r *keelstatepb.
 		// What this replica has applied is committed, so changes need no second check by a quorum.
 		r.Replica = &keelstatepb.ReplicaRead{Bound: &keelstatepb.ReplicaRead_AtLeast{AtLeast: out.GetToken()}}
 	}
+}
+
+// fitPage returns the size of a waiting read's page, and takes the room for a large one. One write
+// wakes all readers, also the frozen ones, whose pages stay in memory. So large pages get only
+// half of the budget.
+func (r *readRoom) fitPage(asked int) int {
+	if asked > smallPageBytes && r.of.takeSpare(asked) {
+		r.held = asked
+		return asked
+	}
+	return min(asked, smallPageBytes)
 }
 
 func awaitOf(answers []state.Answer) func(context.Context) {

@@ -195,9 +195,16 @@ func (s *Server) readReply(ctx context.Context, c *connection, r *keelstatepb.Re
 	room := readRoom{of: &c.answers}
 	defer room.release()
 	req.Room = room.grow
-	for want := expectedBytes(r); ; {
-		if err := room.reserve(ctx, want); err != nil {
-			return nil, 0, nil, err
+	want := expectedBytes(r)
+	if r.GetWaitMs() != 0 {
+		want = room.fitPage(want)
+		req.Queries[0].PageBytes = want
+	}
+	for {
+		if room.held < want {
+			if err := room.reserve(ctx, want); err != nil {
+				return nil, 0, nil, err
+			}
 		}
 		reply, err := s.backend.Read(ctx, req)
 		if err != nil {

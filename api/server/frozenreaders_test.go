@@ -1,0 +1,48 @@
+package server
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/keelstate/keelstate/api/keelstatepb"
+	"github.com/keelstate/keelstate/cluster"
+	"github.com/keelstate/keelstate/engine/state"
+)
+
+func TestFrozenReadersLeaveRoomForTheOthers(t *testing.T) {
+	const limit, frozen = 16 << 20, 100
+	var served atomic.Int64
+	k := newKit(t, &fake{read: func(_ context.Context, r *cluster.ReadRequest) (*cluster.ReadReply, error) {
+		defer served.Add(1)
+		return &cluster.ReadReply{Answers: []state.Answer{{Value: make([]byte, r.Queries[0].PageBytes)}}, Errs: []error{nil}}, nil
+	}}, Options{ReadBytes: limit, StallTimeout: time.Hour})
+	changes := &keelstatepb.ReadRequest{WaitMs: 1000, Queries: []*keelstatepb.Query{
+		{Kind: keelstatepb.QueryKind_QUERY_KIND_CHANGES, KeyGroups: &keelstatepb.Range{Hi: 1}, PageBytes: state.DefaultPageBytes}}}
+	wantPage := func(bytes int) {
+		t.Helper()
+		got, err := k.state.Read(testContext(t), changes)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if n := len(got.Answers[0].Value); n != bytes {
+			t.Errorf("a live reader got %d bytes, want %d", n, bytes)
+		}
+	}
+	ctx, thaw := context.WithCancel(testContext(t))
+	defer thaw()
+	for i := range int64(frozen) {
+		if err := abandon(ctx, k.another(), "State/Read", changes); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, "the frozen reader is served", func() bool { return served.Load() > i })
+	}
+	wantPage(smallPageBytes)
+	if used, waiters := k.server.answers.usage(); used > limit || waiters != 0 {
+		t.Errorf("%d bytes are held, and %d reads wait", used, waiters)
+	}
+	thaw()
+	eventually(t, "all is released", k.answersReleased)
+	wantPage(state.DefaultPageBytes)
+}
