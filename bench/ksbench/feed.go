@@ -141,7 +141,8 @@ func (o *jobsBench) feed(ctx context.Context) error {
 }
 
 // delays has clients write one key at a time with a gap. It returns the p99 in ms of a write, and of the time until a reader has it.
-func (o *jobsBench) delays(ctx context.Context, clients int, gap time.Duration, readers int) (write, read float64, err error) {
+// If meanwhile is not nil, it starts with the writers.
+func (o *jobsBench) delays(ctx context.Context, clients int, gap time.Duration, readers int, meanwhile func() error) (write, read float64, err error) {
 	state, err := o.fedState(ctx)
 	if err != nil {
 		return 0, 0, err
@@ -153,6 +154,9 @@ func (o *jobsBench) delays(ctx context.Context, clients int, gap time.Duration, 
 	var mu sync.Mutex
 	var writers errgroup.Group
 	took, end := newHistogram(), time.Now().Add(o.duration)
+	if meanwhile != nil {
+		writers.Go(meanwhile)
+	}
 	for range clients {
 		writers.Go(func() (err error) {
 			for start := time.Now(); err == nil && start.Before(end); start = time.Now() {
@@ -178,7 +182,7 @@ func (o *jobsBench) delay(ctx context.Context) error {
 	for _, clients := range []int{1, 64} {
 		for range o.rounds {
 			load := loadAverage()
-			write, read, err := o.delays(ctx, clients, 0, 1)
+			write, read, err := o.delays(ctx, clients, 0, 1, nil)
 			if err == nil {
 				err = o.show("delay", fmt.Sprintf("%d clients", clients), load, figure{"write p99 ms", write}, figure{"until read", read / write})
 			}
@@ -190,18 +194,20 @@ func (o *jobsBench) delay(ctx context.Context) error {
 	return nil
 }
 
-// readers compares the delay of live readers without and with frozen ones. Together they are 1,000.
+// readers compares the delay of live readers alone, beside frozen ones, and beside the same ones
+// if they read on. Together they are 1,000.
 func (o *jobsBench) readers(ctx context.Context) error {
 	live := max(1000-o.frozen, 1)
-	beside := func(frozen int) func() (float64, error) {
+	beside := func(others int, freeze bool) func() (float64, error) {
 		return func() (read float64, err error) {
-			f, err := o.freeze(ctx, frozen)
+			f, err := o.readersToFreeze(ctx, others)
 			if err == nil {
-				_, read, err = o.delays(ctx, 1, 50*time.Millisecond, live)
+				_, read, err = o.delays(ctx, 1, 50*time.Millisecond, live, func() error { return f.feed(ctx, freeze) })
 			}
 			return read, errors.Join(err, f.close())
 		}
 	}
-	return o.compare("readers", fmt.Sprintf("%d readers, 20 writes/s", live), side{"p99 ms", beside(0)},
-		side{fmt.Sprintf("beside %d frozen", o.frozen), beside(o.frozen)})
+	return o.compare("readers", fmt.Sprintf("%d readers, 20 writes/s", live), side{"p99 ms", beside(0, false)},
+		side{fmt.Sprintf("beside %d frozen", o.frozen), beside(o.frozen, true)},
+		side{fmt.Sprintf("beside %d that read on", o.frozen), beside(o.frozen, false)})
 }

@@ -19,6 +19,8 @@ type frozenReaders struct {
 	stop    context.CancelFunc
 	running sync.WaitGroup
 	clients []*keel.Client
+	// pages is the write that gives each of them a full page from every shard.
+	pages *keel.Batch
 }
 
 type frozenConn struct {
@@ -48,9 +50,9 @@ func (f *frozenReaders) dial(ctx context.Context, address string) (net.Conn, err
 	return frozenConn{conn, f}, err
 }
 
-// freeze starts readers and freezes them. They have a feed of their own, so that other readers
+// readersToFreeze starts readers. They have a feed of their own, so that other readers
 // need not take their pages too. Close the result also after an error.
-func (o *jobsBench) freeze(ctx context.Context, readers int) (*frozenReaders, error) {
+func (o *jobsBench) readersToFreeze(ctx context.Context, readers int) (*frozenReaders, error) {
 	f := &frozenReaders{thawed: make(chan struct{})}
 	ctx, f.stop = context.WithCancel(ctx)
 	state, err := keel.DeclareValue(ctx, o.space.WithFeed(keel.Feed{}), "frozen", keel.Bytes)
@@ -60,13 +62,18 @@ func (o *jobsBench) freeze(ctx context.Context, readers int) (*frozenReaders, er
 	if err != nil {
 		return f, err
 	}
-	f.frozen.Store(true)
-	b, value := o.client.Batch(), make([]byte, 1<<10)
+	f.pages = o.client.Batch()
 	for key := range 4000 {
-		b.Add(state.SetOp(strconv.Itoa(key), value))
+		f.pages.Add(state.SetOp(strconv.Itoa(key), make([]byte, 1<<10)))
 	}
-	_, err = b.Commit(ctx)
-	return f, err
+	return f, nil
+}
+
+// feed gives the readers their pages, which they take unless they are to freeze.
+func (f *frozenReaders) feed(ctx context.Context, freeze bool) error {
+	f.frozen.Store(freeze)
+	_, err := f.pages.Commit(ctx)
+	return err
 }
 
 func (o *jobsBench) startFrozen(ctx context.Context, f *frozenReaders) error {
