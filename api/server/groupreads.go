@@ -48,13 +48,15 @@ func (s *Server) checkGroupRead(r *keelstatepb.ReadRequest) error {
 			return feed.OtherCluster()
 		}
 	}
-	if r.GetWaitMs() == 0 {
-		return nil
-	}
-	if q := r.GetQueries(); len(q) != 1 || q[0].GetKind() != keelstatepb.QueryKind_QUERY_KIND_DUE_TIMERS && q[0].GetKind() != keelstatepb.QueryKind_QUERY_KIND_CHANGES {
+	if r.GetWaitMs() != 0 && !canWait(r) {
 		return base.Invalid("wait_ms", "only a read of one query, of due timers or of changes, can wait")
 	}
 	return nil
+}
+
+func canWait(r *keelstatepb.ReadRequest) bool {
+	q := r.GetQueries()
+	return len(q) == 1 && (q[0].GetKind() == keelstatepb.QueryKind_QUERY_KIND_DUE_TIMERS || q[0].GetKind() == keelstatepb.QueryKind_QUERY_KIND_CHANGES)
 }
 
 // readWaiting is read that may wait for an answer with something in it. It holds no memory for
@@ -81,7 +83,7 @@ func (s *Server) readWaiting(ctx context.Context, c *connection, r *keelstatepb.
 	}
 }
 
-// fitPage returns the size of a waiting read's page, and takes the room for a large one. One write
+// fitPage returns the size of a page of changes or timers, and takes the room for a large one. One write
 // wakes all readers, also the frozen ones, whose pages stay in memory. So large pages get only
 // half of the budget.
 func (r *readRoom) fitPage(asked int) int {

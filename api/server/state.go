@@ -196,7 +196,7 @@ func (s *Server) readReply(ctx context.Context, c *connection, r *keelstatepb.Re
 	defer room.release()
 	req.Room = room.grow
 	want := expectedBytes(r)
-	if r.GetWaitMs() != 0 {
+	if canWait(r) {
 		want = room.fitPage(want)
 		req.Queries[0].PageBytes = want
 	}
