@@ -85,11 +85,11 @@ func (a *account) tryTake(n int) bool {
 	return ok
 }
 
-// takeSpare takes n bytes if half of the budget stays free.
+// takeSpare takes n bytes if no more than an eighth of the budget is used then.
 func (a *account) takeSpare(n int) bool {
 	a.of.mu.Lock()
 	defer a.of.mu.Unlock()
-	return a.of.used+n <= a.of.limitNow()/2 && a.tryTakeLocked(n)
+	return a.of.used+n <= a.of.limitNow()/8 && a.tryTakeLocked(n)
 }
 
 // take waits for n bytes. ctx must end when the connection does.

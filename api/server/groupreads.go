@@ -85,7 +85,7 @@ func (s *Server) readWaiting(ctx context.Context, c *connection, r *keelstatepb.
 
 // fitPage returns the size of a page of changes or timers, and takes the room for a large one. One write
 // wakes all readers, also the frozen ones, whose pages stay in memory. So large pages get only
-// half of the budget.
+// an eighth of the budget.
 func (r *readRoom) fitPage(asked int) int {
 	if asked > smallPageBytes && r.of.takeSpare(asked) {
 		r.held = asked
