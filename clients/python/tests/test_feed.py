@@ -6,7 +6,8 @@ from contextlib import closing
 from datetime import timedelta
 from unittest import mock
 
-from keelstate import FLOAT64, INT64, TTL, Bounds, CursorExpired, Feed, InvalidArgument, PreconditionFailed
+from keelstate import (BYTES, FLOAT64, INT64, TTL, Bounds, CursorExpired, Feed, InvalidArgument,
+                       PreconditionFailed)
 from keelstate._connection import Attempt
 from keelstate._cursor import parse_cursor
 from support import ClusterTest, NodeTest, until
@@ -116,6 +117,25 @@ class Feeds(FeedTest):
                     break
             pages.close()
         until(lambda: any(call.cancelled() for call in calls))
+
+    def test_retention_ends_a_cursor_behind_it(self):
+        blobs = self.space.value("blobs", BYTES, feed=Feed(max_bytes=1 << 20))
+        behind = next(self.watch(blobs)).cursor
+        for _ in range(30):
+            blobs.set("a", bytes(50 << 10))
+        current = next(self.watch(blobs)).cursor
+
+        def expired():
+            try:
+                self.retained(blobs, cursor=behind)
+            except CursorExpired:
+                return True
+
+        until(expired)
+        with self.fails("cursor_expired", "retention.*start again", CursorExpired):
+            self.retained(blobs, cursor=behind)
+        blobs.clear("a")
+        self.assertEqual([c.op for c in self.retained(blobs, cursor=current)], ["clear"])
 
     def test_refusals(self):
         cursor = next(self.watch(key_groups=range(2))).cursor
