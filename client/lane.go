@@ -21,6 +21,7 @@ type write struct {
 	part     *part
 	content  *keelstatepb.WriteRequest // mutations, preconditions, atomic; never changed
 	size     int
+	reserved int           // of Client.bytes
 	done     chan struct{} // closed when token, replayed and err are final
 	token    *keelstatepb.Token
 	replayed bool
@@ -510,7 +511,7 @@ func (l *lane) resolveLocked(w *write, token *keelstatepb.Token, e *Error) {
 		l.session.client.sawBarrier(token.GetBarrier())
 	}
 	close(w.done)
-	l.session.client.bytes.Release(int64(w.size))
+	l.session.client.bytes.Release(int64(w.reserved))
 	n, gates := 0, l.gates
 	for n < len(l.window) && l.window[n].resolved {
 		if l.window[n].gate {

@@ -53,7 +53,7 @@ func (p *part) recut(t *keygroup.Table) []*part {
 	var parts []*part
 	add := func(shard base.GroupID, lo, hi keygroup.Group, content *keelstatepb.WriteRequest) {
 		q := &part{shard: uint64(shard), lo: lo, hi: hi, content: content, source: p.source, era: p.era}
-		q.write = &write{part: q, content: content, size: p.write.size, done: make(chan struct{})}
+		q.write = &write{part: q, content: content, size: p.write.size, reserved: p.write.reserved, done: make(chan struct{})}
 		parts = append(parts, q)
 	}
 	if e, _ := t.Find(p.lo); p.hi <= e.Range.Hi || p.indivisible() {
@@ -72,10 +72,14 @@ func (p *part) recut(t *keygroup.Table) []*part {
 		q.lo, q.hi = min(q.lo, g), max(q.hi, g+1)
 		q.content.Mutations = append(q.content.Mutations, m)
 	}
-	for _, q := range parts[1:] {
+	// Each piece repeats the ownership, so their sizes may add up to more than was reserved.
+	left := p.write.reserved
+	for _, q := range parts {
 		q.write.size = proto.Size(q.content)
-		parts[0].write.size -= q.write.size
+		q.write.reserved = min(q.write.size, left)
+		left -= q.write.reserved
 	}
+	parts[0].write.reserved += left
 	return parts
 }
 

@@ -114,14 +114,15 @@ func (c *Client) dispatch(ctx context.Context, p *part) {
 // finish ends a write that is in no lane and frees its bytes.
 func (c *Client) finish(w *write, e *Error) {
 	w.err = e
-	c.bytes.Release(int64(w.size))
+	c.bytes.Release(int64(w.reserved))
 	close(w.done)
 }
 
 // reserve waits until there is room for the bytes of a write.
 func (c *Client) reserve(ctx context.Context, p *part) *Error {
-	p.write = &write{part: p, content: p.content, size: p.size() + 128, done: make(chan struct{})}
-	if err := c.bytes.Acquire(ctx, int64(p.write.size)); err != nil {
+	size := p.size() + 128
+	p.write = &write{part: p, content: p.content, size: size, reserved: size, done: make(chan struct{})}
+	if err := c.bytes.Acquire(ctx, int64(size)); err != nil {
 		return deadlineError(err, OutcomeNotApplied)
 	}
 	return nil
