@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"slices"
 	"sort"
 	"strings"
 	"time"
@@ -110,7 +111,10 @@ type collector struct {
 	stage    string
 	packages map[string]map[string]*testState
 	builds   map[string]*strings.Builder // build output by import path
-	total    tally
+	// crashes has a package's output from its panic on. Go files that under whichever test
+	// wrote last, which may have passed.
+	crashes map[string]*testState
+	total   tally
 	// packagesDone counts finished packages, for the progress line.
 	packagesDone int
 }
@@ -120,6 +124,7 @@ func newCollector(stage string) *collector {
 		stage:    stage,
 		packages: make(map[string]map[string]*testState),
 		builds:   make(map[string]*strings.Builder),
+		crashes:  make(map[string]*testState),
 	}
 }
 
@@ -177,6 +182,7 @@ func (c *collector) handle(e event) {
 		}
 	case "output":
 		c.state(e.Package, e.Test).write(e.Output)
+		c.noteCrash(e)
 	case "pass", "fail", "skip":
 		// The time of a parent includes its subtests' wait for their turn.
 		if !c.state(e.Package, e.Test).hasChild {
@@ -187,6 +193,28 @@ func (c *collector) handle(e event) {
 			return
 		}
 		c.state(e.Package, e.Test).result = e.Action
+	}
+}
+
+func (c *collector) noteCrash(e event) {
+	if c.crashes[e.Package] == nil && (strings.HasPrefix(e.Output, "panic: ") || strings.HasPrefix(e.Output, "fatal error: ")) {
+		c.crashes[e.Package] = &testState{}
+	}
+	if crash := c.crashes[e.Package]; crash != nil {
+		crash.write(e.Output)
+	}
+}
+
+// showCrash adds a package's panic to the first of its failures, unless one has it.
+func (c *collector) showCrash(pkg string, failures []outcome) {
+	crash := c.crashes[pkg]
+	delete(c.crashes, pkg)
+	if crash == nil || len(failures) == 0 {
+		return
+	}
+	first, _, _ := strings.Cut(crash.output.String(), "\n")
+	if !slices.ContainsFunc(failures, func(o outcome) bool { return strings.Contains(o.Detail, first) }) {
+		failures[0].Detail += crash.output.String()
 	}
 }
 
@@ -229,6 +257,7 @@ func (c *collector) finishPackage(e event) {
 	if e.Action == "fail" && len(c.total.Failed) == failedBefore {
 		c.total.Failed = append(c.total.Failed, outcome{c.stage, e.Package, "", c.packageFailure(e, tests[""])})
 	}
+	c.showCrash(e.Package, c.total.Failed[failedBefore:])
 }
 
 func (c *collector) count(pkg, name string, s *testState) {

@@ -329,6 +329,23 @@ func TestKilledGoTestLeavesNoPackageUncounted(t *testing.T) {
 	}
 }
 
+func TestAPanicFiledUnderATestThatPassedIsShown(t *testing.T) {
+	c := newCollector("unit")
+	for _, e := range []event{
+		{Action: "run", Test: "TestA"}, {Action: "run", Test: "TestB"}, {Action: "pass", Test: "TestA"},
+		{Action: "output", Test: "TestA", Output: "panic: the reason\n"}, {Action: "output", Output: "goroutine 7\n"}, {Action: "fail"},
+	} {
+		e.Package = "p"
+		c.handle(e)
+	}
+	if names(c.total.Failed) != "p.TestB" {
+		t.Fatalf("failed: %s", names(c.total.Failed))
+	}
+	if o := c.total.Failed[0]; o.cause() != "panic: the reason" || !strings.Contains(o.Detail, "goroutine 7") {
+		t.Errorf("the cause is %q in:\n%s", o.cause(), o.Detail)
+	}
+}
+
 func TestASlashInANameMakesNoTest(t *testing.T) {
 	c := newCollector("unit")
 	for _, e := range []event{
