@@ -70,6 +70,9 @@ func (s *Scan) Next(ctx context.Context) (items []state.ScanItem, cursor []byte,
 	return (*replica.Scan)(s).Next(ctx)
 }
 
+// SetPageBytes replaces ScanRequest.Query.PageBytes for the next pages.
+func (s *Scan) SetPageBytes(n int) { (*replica.Scan)(s).SetPageBytes(n) }
+
 // Token is the position that the scan shows.
 func (s *Scan) Token() raftfsm.Token { return (*replica.Scan)(s).Token() }
 

@@ -90,6 +90,11 @@ type Scan interface {
 	Close()
 }
 
+// resizableScan is a Scan whose pages can be made smaller while memory for answers is short.
+type resizableScan interface{ SetPageBytes(n int) }
+
+var _ resizableScan = (*cluster.Scan)(nil)
+
 // Node makes a Backend of a node.
 func Node(n *cluster.Node) Backend { return node{n} }
 

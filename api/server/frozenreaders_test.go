@@ -46,3 +46,52 @@ func TestFrozenReadersLeaveRoomForTheOthers(t *testing.T) {
 	eventually(t, "all is released", k.answersReleased)
 	wantPage(state.DefaultPageBytes)
 }
+
+type sizedScan struct {
+	endlessScan
+	bytes int
+}
+
+func (s *sizedScan) SetPageBytes(n int) { s.bytes = n }
+
+func (s *sizedScan) Next(context.Context) ([]state.ScanItem, []byte, bool, error) {
+	s.asked.Add(1)
+	return []state.ScanItem{{Key: make([]byte, s.bytes)}}, []byte("c"), true, nil
+}
+
+func TestFrozenScansLeaveRoomForTheOthers(t *testing.T) {
+	const limit, frozen = 32 << 20, 100
+	opened := make(chan *sizedScan, 1)
+	k := newKit(t, &fake{scan: func(context.Context, *cluster.ScanRequest) (Scan, error) {
+		s := &sizedScan{endlessScan{new(atomic.Int32), new(atomic.Bool)}, state.DefaultPageBytes}
+		opened <- s
+		return s, nil
+	}}, Options{ReadBytes: limit, StallTimeout: time.Hour, ScanIdle: time.Hour})
+	wantPage := func(bytes int) {
+		t.Helper()
+		pages, err := k.state.Scan(testContext(t), &keelstatepb.ScanRequest{State: 1, Limit: 1})
+		if err != nil {
+			t.Fatal(err)
+		}
+		page, err := pages.Recv()
+		if <-opened; err != nil {
+			t.Fatal(err)
+		}
+		if n := len(page.Items[0].Key); n != bytes {
+			t.Errorf("a live scan got %d bytes, want %d", n, bytes)
+		}
+	}
+	ctx, thaw := context.WithCancel(testContext(t))
+	defer thaw()
+	for range frozen {
+		if err := abandon(ctx, k.another(), "State/Scan", &keelstatepb.ScanRequest{State: 1}); err != nil {
+			t.Fatal(err)
+		}
+		s := <-opened
+		eventually(t, "the frozen scan is served", func() bool { return s.asked.Load() > 1 })
+	}
+	wantPage(smallPageBytes)
+	thaw()
+	eventually(t, "all is released", k.answersReleased)
+	wantPage(state.DefaultPageBytes)
+}

@@ -83,9 +83,9 @@ func (s *Server) readWaiting(ctx context.Context, c *connection, r *keelstatepb.
 	}
 }
 
-// fitPage returns the size of a page of changes or timers, and takes the room for a large one. One write
-// wakes all readers, also the frozen ones, whose pages stay in memory. So large pages get only
-// an eighth of the budget.
+// fitPage returns the size of a page of changes, timers or a state's scan, and takes the room for a
+// large one. The pages of frozen readers stay in memory, and one write wakes all readers of a feed.
+// So large pages get only an eighth of the budget.
 func (r *readRoom) fitPage(asked int) int {
 	if asked > smallPageBytes && r.of.takeSpare(asked) {
 		r.held = asked

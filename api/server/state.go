@@ -376,8 +376,13 @@ func (v *stateService) scan(ctx context.Context, r *keelstatepb.ScanRequest, str
 	room := readRoom{of: &c.answers}
 	defer room.release()
 	for {
+		size := pageBytes(r.GetPageBytes())
+		if resizable, ok := scan.(resizableScan); ok && req.Key == nil {
+			size = room.fitPage(size)
+			resizable.SetPageBytes(size)
+		}
 		// A page's last item may exceed the page size.
-		if err := room.reserve(ctx, pageBytes(r.GetPageBytes())+state.MaxValueBytes); err != nil {
+		if err := room.reserve(ctx, size+state.MaxValueBytes); err != nil {
 			return err
 		}
 		items, cursor, more, err := scan.Next(ctx)

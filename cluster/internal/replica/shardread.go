@@ -307,6 +307,9 @@ func (s *Scan) Next(ctx context.Context) (items []state.ScanItem, cursor []byte,
 	return items, next, !s.done, nil
 }
 
+// SetPageBytes sizes the next pages of a scan of a state.
+func (s *Scan) SetPageBytes(n int) { s.query.PageBytes = n }
+
 // keyPage reads the next page of the key.
 func (s *Scan) keyPage() ([]state.ScanItem, []byte, error) {
 	a, err := s.view.Read(s.key)
