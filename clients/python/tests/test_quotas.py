@@ -1,6 +1,8 @@
 """Writes that a quota refuses."""
 
-from keelstate import INT64, STRING, OutcomeUnknown, QuotaExceeded
+from unittest import mock
+
+from keelstate import INT64, STRING, OutcomeUnknown, PositionMismatch, QuotaExceeded
 from support import ClusterTest, keelctl, until
 from tap import LOSE_ANSWER, PASS, Tap, refusal
 
@@ -55,6 +57,22 @@ class Quotas(ClusterTest):
         with self.fails("quota_exceeded", kind=OutcomeUnknown):
             pending.wait()
         self.assertEqual(self.log.get("k"), [2])
+
+    def test_idle_key_groups_do_not_make_a_refused_batch_partly_applied(self):
+        with mock.patch("keelstate._progress._IDLE_SECONDS", 0):
+            owner = self.space.job("job").acquire()
+            self.tap.rule = lambda request: (
+                refusal("quota_exceeded") if any(m.key for m in request.mutations) else PASS)
+            with self.assertRaises(QuotaExceeded) as raised:
+                owner.batch().record("p", 0, self.log.add_op("k", 1)).commit()
+        self.assertNotIsInstance(raised.exception, OutcomeUnknown)
+        self.assertIn(None, [part.error for part in raised.exception.result.parts])
+        self.tap.rule = lambda request: PASS
+        with self.assertRaises(PositionMismatch):
+            owner.flush()
+        owner.reload()
+        owner.batch().record("p", owner.offset("p"), self.log.add_op("k", 1)).commit()
+        self.assertEqual((owner.offset("p"), self.log.get("k")), (1, [1]))
 
     def test_a_cap_of_the_cluster(self):
         self.quota("--non-keyed-bytes", "1KiB")

@@ -168,7 +168,7 @@ async def wait(api: Api, flight: Flight, deadline: float) -> Result:
             for error in ended:
                 error.reason, error.message, _ = error.args = cause.args
     with api.connection.eras.writing(flight.era):
-        raise _summary(result, errors)
+        raise summary(result, errors)
 
 
 def _part_result(write: Write) -> PartResult:
@@ -181,7 +181,7 @@ def _part_result(write: Write) -> PartResult:
                       write.token.incarnation if write.token else 0)
 
 
-def _summary(result: Result, errors: list[Error]) -> Error:
+def summary(result: Result, errors: list[Error]) -> Error:
     """Only an OutcomeUnknown may have had an effect, so that is what a batch raises if any part has."""
     first = min(errors, key=lambda e: (
         e.reason != "rolled_back", e.reason != "fenced", not isinstance(e, OutcomeUnknown)))
@@ -191,22 +191,23 @@ def _summary(result: Result, errors: list[Error]) -> Error:
         message += f"; {applied} of {len(result.parts)} parts were applied, see result"
     if any(isinstance(error, OutcomeUnknown) for error in errors):
         kind = kind_of(first.reason, OutcomeUnknown)
-    summary = kind(first.reason, message, first.field)
-    summary.result, summary.ordinal = result, first.ordinal
-    return summary
+    whole = kind(first.reason, message, first.field)
+    whole.result, whole.ordinal = result, first.ordinal
+    return whole
 
 
 async def commit_one_key(api: Api, mutations: Sequence[pb.Mutation],
                          conditions: Iterable[pb.Precondition] = ()) -> None:
-    conditions = list(conditions)
+    conditions = list(conditions) if (iterable := isinstance(conditions, Iterable)) else []
+    if not iterable or not all(isinstance(condition, pb.Precondition) for condition in conditions):
+        raise invalid("use a list of the results of methods such as if_equal", "conditions")
     if not all(isinstance(mutation, pb.Mutation) for mutation in mutations):
         raise invalid("use results of methods such as set_op for one key; many keys need Client.batch",
+                      "mutations")
+    if len({m.key for m in mutations} | {c.key for c in conditions}) != 1:
+        raise invalid("a commit has one key, in any states and namespaces; use Client.batch for more",
                       "mutations")
     if not api.direct and not api.writer.busy:  # a routed write could overtake open batches
         await api.write_routed(mutations, conditions)
         return
-    batch = BatchCore(api).add(*mutations).require(*conditions).atomic()
-    if len({m.key for m in mutations} | {c.key for c in conditions}) != 1:
-        raise invalid("a commit has one key, in any states and namespaces; use Client.batch for more",
-                      "mutations")
-    await batch._commit()
+    await BatchCore(api).add(*mutations).require(*conditions).atomic()._commit()

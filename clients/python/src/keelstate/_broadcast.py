@@ -11,7 +11,7 @@ import grpc
 from ._api import Api
 from ._codecs import Codec, check_codecs
 from ._connection import Attempt
-from ._errors import Error, invalid
+from ._errors import Error, check_texts, entries_of, invalid
 from ._fork import using_grpc
 from ._states import K, V
 from .v1 import nonkeyed_pb2 as pb
@@ -41,6 +41,7 @@ def _join_pages(stream: Iterator[pb.BroadcastPage]) -> pb.BroadcastPage:
 class BroadcastCore(Generic[K, V]):
     def __init__(self, api: Api, name: str, keys: Codec[K], values: Codec[V]) -> None:
         check_codecs(keys=keys, values=values)
+        check_texts(name=name)
         self._api, self._connection, self._keys, self._values = api, api.connection, keys, values
         self._state = pb.NonKeyedState(
             name=name, kind="broadcast", key_type=keys.type_name, value_type=values.type_name)
@@ -49,7 +50,7 @@ class BroadcastCore(Generic[K, V]):
         return await self._write(pb.NON_KEYED_OP_REPLACE if replace else pb.NON_KEYED_OP_ADD, [
             pb.BroadcastEntry(key=self._keys.encode(key), null=value is None,
                               value=None if value is None else self._values.encode(value))
-            for key, value in entries.items()])
+            for key, value in entries_of(entries)])
 
     async def _remove(self, keys: Iterable[K]) -> int:
         entries = [pb.BroadcastEntry(key=self._keys.encode(key), removed=True) for key in keys]

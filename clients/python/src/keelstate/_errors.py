@@ -1,6 +1,8 @@
 """The client's exceptions, and how gRPC errors become them."""
 
-from typing import TYPE_CHECKING, Any
+import reprlib
+from collections.abc import Iterable, Mapping
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from google.protobuf import any_pb2, empty_pb2, unknown_fields
 
@@ -8,6 +10,9 @@ from .v1 import common_pb2
 
 if TYPE_CHECKING:
     from ._batch import Result
+
+K = TypeVar("K")
+V = TypeVar("V")
 
 _STATUS_DETAILS = 3  # the field number of google.rpc.Status.details
 # gRPC reports a failed handshake as unavailable, with the cause only in its text.
@@ -128,9 +133,25 @@ def invalid(message: str, field: str = "") -> InvalidArgument:
     return InvalidArgument("invalid_argument", message, field)
 
 
+def check_texts(**texts: object) -> None:
+    for field, text in texts.items():
+        if not isinstance(text, str):
+            raise invalid(f"use a str, not {reprlib.repr(text)}", field)
+
+
+def entries_of(entries: Mapping[K, V]) -> Iterable[tuple[K, V]]:
+    if not hasattr(entries, "items"):
+        raise invalid(f"use a dict, not {reprlib.repr(entries)}", "entries")
+    return entries.items()
+
+
 def from_detail(detail: common_pb2.ErrorDetail, unknown: bool = False) -> Error:
     kind = kind_of(detail.reason, OutcomeUnknown if unknown else Error)
     message = "; ".join(filter(None, (detail.message, detail.hint)))
+    if detail.hint.startswith(detail.message):
+        message = detail.hint
+    if detail.reason == "conflict":
+        message = message.replace("--no-feed", "Keyspace.remove_feed")
     if detail.reason == "unauthenticated":
         message = message.replace("--certs-dir", "certs_dir")
     error = kind(detail.reason, message, detail.field)

@@ -36,7 +36,9 @@ async def first_cursor(api: Api, state: int, text: str | None, start: str,
                        key_groups: range | None) -> Cursor:
     if start not in ("now", "oldest", "content"):
         raise invalid(f'use "now", "oldest" or "content", not {start!r}; a cursor goes in `cursor`', "start")
-    given = None if text is None or text == "" else parse_cursor(text)
+    if text == "":
+        raise invalid("it is empty; use the cursor of a page, or None to begin at `start`", "cursor")
+    given = None if text is None else parse_cursor(text)
     groups, current = await checked_groups(api, key_groups), await _current(api, state)
     if given:
         return _resumed(given, current, groups, key_groups is None)

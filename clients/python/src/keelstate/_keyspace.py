@@ -6,7 +6,7 @@ from typing import Any, Generic
 
 from ._api import Api
 from ._codecs import BYTES, INT64, Codec, check_codecs
-from ._errors import Error, invalid
+from ._errors import Error, check_texts, invalid
 from ._groups import ask_each
 from ._join import JOIN_KINDS
 from ._keygroups import key_hashes
@@ -57,6 +57,7 @@ class KeyspaceCore(Generic[K]):
 
     def __init__(self, api: Api, name: str, keys: Codec[K]) -> None:
         check_codecs(keys=keys)
+        check_texts(name=name)
         self._api, self._name, self._keys = api, name, keys
 
     async def _value(self, name: str, values: Codec[Any], ttl: TTL | None, feed: Feed | None) -> _Opened[K]:
@@ -79,6 +80,7 @@ class KeyspaceCore(Generic[K]):
     async def _aggregating(self, name: str, function: str, elements: Codec[Any], result: Codec[Any],
                            ttl: TTL | None, feed: Feed | None) -> _Opened[K]:
         check_codecs(elements=elements, result=result)
+        check_texts(function=function)
         expected = _RESULT_TYPES.get(function.partition("(")[0].strip(), elements.type_name)
         if result.type_name != expected:
             raise invalid(f"{function} returns {expected}, not {result.type_name}", "result")
@@ -139,6 +141,7 @@ class KeyspaceCore(Generic[K]):
     async def _open(self, name: str, values: Codec[Any], ttl: TTL | None, feed: Feed | None,
                     **wanted: Any) -> _Opened[K]:
         check_codecs(values=values)
+        check_texts(name=name, function=wanted.get("function", ""))
         if not isinstance(ttl, TTL | None):
             raise invalid(f"write it like keelstate.TTL(timedelta(seconds=30)), not {ttl!r}", "ttl")
         if not isinstance(feed, Feed | None):

@@ -5,7 +5,7 @@ from typing import Any, Generic
 
 from ._api import Api
 from ._codecs import Codec, check_codecs
-from ._errors import Error, invalid
+from ._errors import Error, check_texts, invalid
 from ._states import V, several
 from .v1 import nonkeyed_pb2 as pb
 
@@ -16,6 +16,7 @@ async def open_operator_list(api: Api, name: str, elements: Codec[Any], parallel
                              distribution: str) -> pb.NonKeyedInfo:
     """With a parallelism, declare or redistribute the list first."""
     check_codecs(elements=elements)
+    check_texts(name=name)
     if distribution not in ("split", "union"):
         raise invalid(f'use "split" or "union", not {distribution!r}', "distribution")
     if parallelism is not None:

@@ -5,9 +5,9 @@ import reprlib
 from collections.abc import Iterable
 from typing import Any, Self
 
-from ._batch import BatchCore, Result
+from ._batch import BatchCore, Result, summary
 from ._era import Era
-from ._errors import Error, OutcomeUnknown, PositionMismatch, invalid
+from ._errors import Error, OutcomeUnknown, PartlyApplied, PositionMismatch, invalid
 from ._operations import Mutations
 from ._owner import OwnerCore, check_partition
 from ._positions import Position, check_size
@@ -112,7 +112,7 @@ class OwnedBatchCore(BatchCore):
             return self._without_idle(await super()._outcome(flight, deadline))
         except Error as e:
             errors = [part.error for part in e.result.parts] if e.result else [None]
-            e.result = e.result and self._without_idle(e.result)
+            e = self._as_given(e)
             for error in (e, *errors):
                 if error and error.reason != "precondition_failed" and (error.ordinal or 0) >= len(self):
                     error.ordinal = None
@@ -125,6 +125,17 @@ class OwnedBatchCore(BatchCore):
                     owner._latest = self._move = None
                 lost = self._move is not None or isinstance(e, PositionMismatch)
                 raise owner._fail(e, lost and self._step >= owner._loaded_at)
+
+    def _as_given(self, error: Error) -> Error:
+        """Advancing idle key groups does not make a batch partly applied."""
+        if not error.result:
+            return error
+        result = self._without_idle(error.result)
+        if isinstance(error, PartlyApplied) and not any(p.ordinals and not p.error for p in result.parts):
+            failed = [part for part in result.parts if part.error]
+            error = summary(Result(failed), [part.error for part in failed if part.error])
+        error.result = result
+        return error
 
     def _without_idle(self, result: Result) -> Result:
         """Leave out the mutations that advance idle key groups, which the caller has not given."""

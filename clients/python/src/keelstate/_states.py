@@ -11,7 +11,7 @@ from typing import Any, Generic, Self, TypeVar
 from ._api import Api
 from ._batch import commit_one_key
 from ._codecs import BYTES, STRING, Codec
-from ._errors import Error, PreconditionFailed, invalid
+from ._errors import Error, PreconditionFailed, entries_of, invalid
 from ._feed import FeedPage, Start, watch
 from ._feedreader import FeedReader
 from ._keygroups import key_hashes
@@ -320,7 +320,7 @@ class MapCore(StateCore[K, V, tuple[U, V | None]], Generic[K, U, V]):
         return self._put_op(key, [(user_key, value)])
 
     def put_all_op(self, key: K, entries: Mapping[U, V | None]) -> pb.Mutation:
-        return self._put_op(key, entries.items())
+        return self._put_op(key, entries_of(entries))
 
     def put_many_op(self, triples: Iterable[tuple[K, U, V | None]]) -> Mutations:
         """Put one entry for each triple of key, user key and value."""
