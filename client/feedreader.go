@@ -111,7 +111,7 @@ func (r *feedReader) open(ctx context.Context, o WatchOptions) (err error) {
 		return r.resume(given, groups, o.KeyGroups == KeyGroups{})
 	case r.start.Feed == 0:
 		return NewError(ErrPrecondition, OutcomeNotApplied, "feed",
-			"the state has no change feed; declare it with one (Keyspace.WithFeed, or keelctl state declare --feed)")
+			"the state has no change feed; declare it again, with the same kind and types, and a feed (Keyspace.WithFeed, or keelctl state declare --feed)")
 	case o.Start == FromOldest:
 		r.start.Runs = feed.Runs{runOf(groups, feed.Oldest, 0)}
 	case o.Start == FromContent:

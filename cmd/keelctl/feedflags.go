@@ -3,10 +3,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"math"
-	"regexp"
-	"strconv"
-	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -45,7 +41,7 @@ func (o *feedFlags) parse(flags *pflag.FlagSet) (_ *keel.Feed, err error) {
 		}
 	}
 	if flags.Changed("feed-bytes") {
-		if f.MaxBytes = parseFeedBytes(o.size); f.MaxBytes == 0 {
+		if f.MaxBytes = parseSize(o.size); f.MaxBytes == 0 {
 			return nil, fmt.Errorf("--feed-bytes %q: use a whole number of bytes, KiB, MiB, GiB or TiB, from 1MiB", o.size)
 		}
 	}
@@ -53,22 +49,6 @@ func (o *feedFlags) parse(flags *pflag.FlagSet) (_ *keel.Feed, err error) {
 		return nil, nil
 	}
 	return &f, nil
-}
-
-var feedBytesText = regexp.MustCompile(`^(\d+) ?(?:B|([KMGT])iB)?$`)
-
-// parseFeedBytes returns 0 for what is not a size.
-func parseFeedBytes(text string) uint64 {
-	m := feedBytesText.FindStringSubmatch(text)
-	if m == nil {
-		return 0
-	}
-	n, err := strconv.ParseUint(m[1], 10, 64)
-	shift := 10 * strings.Index(" KMGT", m[2]) // no unit is found at 0
-	if err != nil || n > math.MaxUint64>>shift {
-		return 0
-	}
-	return n << shift
 }
 
 func feedFields(f *keel.Feed) record {

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"math/bits"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -125,8 +124,6 @@ type limitFlag struct {
 	size bool
 }
 
-var sizeUnits = map[string]uint64{"B": 1, "KiB": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30, "TiB": 1 << 40}
-
 func (f limitFlag) String() string { return "" }
 
 func (f limitFlag) Type() string {
@@ -141,14 +138,13 @@ func (f limitFlag) Set(text string) error {
 		*f.to = new(uint64)
 		return nil
 	}
-	digits, unit, like := text, uint64(1), "a whole number from 1"
+	n, err := strconv.ParseUint(text, 10, 64)
+	valid, like := err == nil, "a whole number from 1"
 	if f.size {
-		suffix := strings.TrimLeft(text, "0123456789")
-		digits, unit, like = strings.TrimSuffix(text, suffix), sizeUnits[suffix], "a size with a unit, from 1B, like 512KiB or 20GiB"
+		n, valid = parseSize(text), strings.HasSuffix(text, "B")
+		like = "a whole number from 1 with the unit B, KiB, MiB, GiB or TiB, like 1536MiB or 20GiB"
 	}
-	n, err := strconv.ParseUint(digits, 10, 64)
-	overflow, n := bits.Mul64(n, unit)
-	if err != nil || overflow != 0 || n == 0 {
+	if !valid || n == 0 {
 		return errors.New("give " + like + ", or none to remove the limit")
 	}
 	*f.to = &n

@@ -121,7 +121,7 @@ func (w *watcher) run(ctx context.Context) error {
 // restart says how to go on without the cursor.
 func (w *watcher) restart() string {
 	if w.cursorFile != "" {
-		return "for a new start, remove " + w.cursorFile + " and give --from content"
+		return "check that " + w.cursorFile + " belongs to this state; for a new start, remove " + w.cursorFile + " and give --from content"
 	}
 	return "for a new start, give --from content and no --cursor"
 }
