@@ -53,7 +53,8 @@ std::shared_ptr<const rocksdb::SliceTransform> NewPrefix(size_t group_width);
 
 // The memtable of a family: a hash linked list if switches->use is kPoint at its first
 // write, else a skip list.
-std::shared_ptr<rocksdb::MemTableRepFactory> NewMemtables(std::shared_ptr<Switches> switches, size_t buffer_bytes);
+std::shared_ptr<rocksdb::MemTableRepFactory> NewMemtables(std::shared_ptr<Switches> switches, size_t buffer_bytes,
+                                                          size_t group_width);
 
 // Block-based tables with the options o; switches->filter decides per SST
 // what is in the filter.
