@@ -44,7 +44,13 @@ func groupQuery(q *keelstatepb.Query) (*state.GroupQuery, *base.Error) {
 // checkGroupRead refuses a wait that cannot end by an answer, and the position of another cluster.
 func (s *Server) checkGroupRead(r *keelstatepb.ReadRequest) error {
 	for _, q := range r.GetQueries() {
-		if p := q.GetFeedPosition(); len(p.GetRuns()) > 0 && p.GetClusterId() != string(s.backend.ClusterID()) {
+		if len(q.GetFeedPosition().GetRuns()) == 0 {
+			continue
+		}
+		switch own := string(s.backend.ClusterID()); {
+		case own == "": // it may be about to replace a node of the reader's cluster
+			return &base.Error{Cause: base.ErrNotFounded, Ordinal: -1, Hint: "ask another node"}
+		case own != q.GetFeedPosition().GetClusterId():
 			return feed.OtherCluster()
 		}
 	}
