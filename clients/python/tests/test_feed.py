@@ -3,7 +3,7 @@
 import dataclasses
 import json
 from contextlib import closing
-from datetime import timedelta
+from datetime import datetime, timedelta, timezone
 from unittest import mock
 
 from keelstate import (BYTES, FLOAT64, INT64, TTL, Bounds, CursorExpired, Feed, InvalidArgument,
@@ -85,7 +85,10 @@ class Feeds(FeedTest):
         self.assertEqual({(c.key, c.namespace) for c in changes}, {("k", b"n")})
         self.assertEqual(len({c.sequence for c in changes}), 1)
         self.assertEqual([n for n in range(-2, 6) if any(c.removes(n) for c in changes)], [0, 1, 2, 3])
-        self.assertAlmostEqual((changes[0].expires - changes[0].time).total_seconds(), 3600, delta=0.01)
+        # The TTL counts from the later of two clocks: the shard's, which may lag, and the leader's own.
+        written = changes[0].expires - timedelta(hours=1)
+        self.assertLessEqual(changes[0].time, written)
+        self.assertLessEqual(written, datetime.now(timezone.utc) + timedelta(seconds=1))
         mean = self.space.aggregating("a", "mean", INT64, FLOAT64, feed=Feed())
         self.client.commit(mean.add_op("k", 1, 2), self.log.drop_first_op("k", 2),
                            self.log.keep_last_op("k", 0))
