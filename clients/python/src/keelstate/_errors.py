@@ -135,7 +135,7 @@ def invalid(message: str, field: str = "") -> InvalidArgument:
 
 def check_texts(**texts: object) -> None:
     for field, text in texts.items():
-        if not isinstance(text, str):
+        if not isinstance(text, (str, bytes)):  # protobuf takes both
             raise invalid(f"use a str, not {reprlib.repr(text)}", field)
 
 
