@@ -279,6 +279,13 @@ var aheadCases = []struct {
 		})
 		k.fill()
 		for _, s := range k.top.Shards {
+			k.Eventually("the uploader has applied what it cannot store", func() error {
+				lag, err := k.unstored(s.ID)
+				if err == nil && lag == 0 {
+					return errors.New("all is stored")
+				}
+				return err
+			})
 			for _, i := range k.Running() {
 				if err := k.Node(i).CutShardLog(k.ctx(), s.ID); err != nil {
 					k.t.Fatal(err)
