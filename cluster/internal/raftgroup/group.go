@@ -151,12 +151,13 @@ func (g *Group) Start(t *transport.Transport, h Hooks, bootstrap *raft.Configura
 	conf := g.raftConfig()
 	logs := raftlog.NewStoppingStore(g.Log, g.stop)
 	if bootstrap != nil {
-		exists, err := raft.HasExistingState(logs, g.Guard, h.Snaps)
+		stable := withoutFirstTerm{g.Guard}
+		exists, err := raft.HasExistingState(logs, stable, h.Snaps)
 		if err != nil {
 			return fmt.Errorf("starting group %s: %w", g.ID, err)
 		}
 		if !exists {
-			if err := raft.BootstrapCluster(conf, logs, g.Guard, h.Snaps, bootstrapTransport{}, *bootstrap); err != nil {
+			if err := raft.BootstrapCluster(conf, logs, stable, h.Snaps, bootstrapTransport{}, *bootstrap); err != nil {
 				return fmt.Errorf("bootstrapping group %s: %w", g.ID, err)
 			}
 		}
