@@ -2,7 +2,7 @@
 // works. Its testdata was recorded from them by `build/baseline.sh record COMMIT`.
 //
 // The tests here cover the Go API, the Python API and the protos. The tests that
-// need processes are the TestCompat functions of tests/crashtest.
+// need processes or Java are the TestCompat and TestFlinkCompat functions of tests/crashtest.
 package compat
 
 import (
@@ -20,12 +20,15 @@ type Baseline struct {
 	ClusterVersion int
 	// Released says that its interfaces are promised too.
 	Released bool
+	// FlinkState is the version of the state that its Flink backend writes, or 0 if it has no Java code.
+	FlinkState int
 }
 
 var baselines = []Baseline{
 	{Commit: "2684d80", ClusterVersion: 1, Released: true},
 	{Commit: "31aad4a", ClusterVersion: 2},
 	{Commit: "9804e1a", ClusterVersion: 3, Released: true},
+	{Commit: "77413c2", ClusterVersion: 4, Released: true, FlinkState: 1},
 }
 
 var record = flag.String("compat.record", "", "the commit whose files to record; only for build/baseline.sh")
@@ -34,14 +37,21 @@ var record = flag.String("compat.record", "", "the commit whose files to record;
 func Recording() bool { return *record != "" }
 
 // Each runs a subtest for each baseline, or for the one that is being recorded.
-func Each(t *testing.T, test func(*testing.T, Baseline)) { each(t, false, test) }
+func Each(t *testing.T, test func(*testing.T, Baseline)) { each(t, func(Baseline) bool { return true }, test) }
 
 // EachReleased is Each for the released baselines.
-func EachReleased(t *testing.T, test func(*testing.T, Baseline)) { each(t, true, test) }
+func EachReleased(t *testing.T, test func(*testing.T, Baseline)) {
+	each(t, func(b Baseline) bool { return b.Released }, test)
+}
 
-func each(t *testing.T, releasedOnly bool, test func(*testing.T, Baseline)) {
+// EachWithJava is Each for the baselines that have a Java client and a Flink backend.
+func EachWithJava(t *testing.T, test func(*testing.T, Baseline)) {
+	each(t, func(b Baseline) bool { return b.FlinkState > 0 }, test)
+}
+
+func each(t *testing.T, wanted func(Baseline) bool, test func(*testing.T, Baseline)) {
 	for _, b := range baselines {
-		if (b.Released || !releasedOnly) && (!Recording() || *record == b.Commit) {
+		if wanted(b) && (!Recording() || *record == b.Commit) {
 			t.Run(b.Commit, func(t *testing.T) { test(t, b) })
 		}
 	}

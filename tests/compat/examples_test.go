@@ -13,8 +13,16 @@ import (
 // The examples import two internal packages, which no outside program could. They get
 // the baseline's copies as packages of their own; all else comes from this tree.
 func TestCompatOldExamplesCompile(t *testing.T) {
+	EachReleased(t, func(t *testing.T, b Baseline) {
+		if b.ClusterVersion >= 3 {
+			compileExamples(t, b)
+		}
+	})
+}
+
+func compileExamples(t *testing.T, b Baseline) {
 	own := []string{"examples", "internal/buildinfo", "internal/csvio"}
-	old := os.DirFS("../../.deps/baseline-9804e1a")
+	old := os.DirFS("../../.deps/baseline-" + b.Commit)
 	files := map[string][]byte{}
 	for _, dir := range own {
 		err := fs.WalkDir(old, dir, func(name string, d fs.DirEntry, err error) error {

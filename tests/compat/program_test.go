@@ -13,9 +13,13 @@ import (
 const outside = "example.com/outside"
 
 func TestCompatOutsideProgramCompiles(t *testing.T) {
-	source, err := os.ReadFile("testdata/9804e1a/program.go.txt")
-	noError(t, err)
-	compileOutside(t, map[string][]byte{"program.go": source})
+	files := map[string][]byte{}
+	for _, commit := range []string{"9804e1a", "77413c2"} {
+		source, err := os.ReadFile("testdata/" + commit + "/program.go.txt")
+		noError(t, err)
+		files["at"+commit+"/program.go"] = source
+	}
+	compileOutside(t, files)
 }
 
 // compileOutside compiles files, tests included, as a module that requires this tree.

@@ -21,6 +21,8 @@ var fixtureEngines = []string{"rocks", "mem"}
 type fixture struct {
 	Content     []string
 	Checkpoints map[string]fixtureCheckpoint
+	// Cursor is that of a reader of the feed after round 2, from cluster version 4.
+	Cursor string `json:",omitempty"`
 }
 
 type fixtureCheckpoint struct {
@@ -33,15 +35,20 @@ type fixtureCheckpoint struct {
 func unpackFixture(t *testing.T, b compat.Baseline, engine string) (operator, fixture) {
 	t.Helper()
 	o := singleNode(t, current, current, engine)
-	archive, err := zip.OpenReader(b.Path(engine + ".zip"))
-	noError(t, err)
-	noError(t, os.CopyFS(o.root(), archive))
-	noError(t, archive.Close())
+	o.unpack(b.Path(engine + ".zip"))
 	text, err := os.ReadFile(filepath.Join(o.root(), "expected.json"))
 	noError(t, err)
 	var f fixture
 	noError(t, json.Unmarshal(text, &f))
 	return o, f
+}
+
+func (o operator) unpack(file string) {
+	o.t.Helper()
+	archive, err := zip.OpenReader(file)
+	noError(o.t, err)
+	noError(o.t, os.CopyFS(o.root(), archive))
+	noError(o.t, archive.Close())
 }
 
 // content returns every declaration and every stored item, one line each.
@@ -50,7 +57,7 @@ func (o operator) content(b compat.Baseline) (lines []string) {
 		Items []struct{ Name, StateKind, KeyType, ValueType, Function string }
 	}
 	var list states
-	o.decode("state list", &list)
+	o.decode("state list k", &list)
 	for _, state := range list.Items {
 		lines = append(lines, fmt.Sprint(state))
 		var scan struct {
@@ -82,6 +89,9 @@ func (o operator) content(b compat.Baseline) (lines []string) {
 				lines = append(lines, fmt.Sprint(list, o.items(fmt.Sprintf("opstate get %s --subtask %d", list.Name, i), "value")))
 			}
 		}
+	}
+	if b.ClusterVersion >= 4 {
+		lines = append(lines, o.jobContent()...)
 	}
 	slices.Sort(lines)
 	return lines
@@ -120,7 +130,7 @@ func (o operator) join(records func(*keel.Join[string, int64]) []keel.JoinRecord
 }
 
 // expectHiddenParts checks what a scan does not show: that entries kept their
-// timestamps, and that a join continues from the records of so many rounds.
+// timestamps, and that a join and a job continue from the records of so many rounds.
 func (o operator) expectHiddenParts(b compat.Baseline, rounds int) {
 	o.t.Helper()
 	if b.ClusterVersion >= 2 {
@@ -144,6 +154,9 @@ func (o operator) expectHiddenParts(b compat.Baseline, rounds int) {
 		if slices.Sort(got); !slices.Equal(got, want) {
 			o.t.Errorf("the join gave %q, want %q", got, want)
 		}
+	}
+	if b.ClusterVersion >= 4 {
+		o.expectJobContinues(rounds)
 	}
 }
 
@@ -174,20 +187,25 @@ func TestCompatDataDirectory(t *testing.T) {
 		o, f := unpackFixture(t, b, engine)
 		o.start(0)
 		o.expectContent(b, f.Content)
+		o.expectCursor(f, nil)
 		o.do("shard scrub")
 		o.do("shard compact 1")
 		o.do("cluster upgrade finalize --yes")
 		o.kill(0)
 		o.start(0)
 		o.expectContent(b, f.Content)
+		o.expectCursor(f, nil)
 		o.expectHiddenParts(b, 4)
 
 		earlier := f.Checkpoints["incremental"]
 		o.do(fmt.Sprintf("checkpoint rollback %d --yes", earlier.Number))
-		// A rollback keeps the newest schemas.
-		isDeclaration := func(line string) bool { return strings.HasPrefix(line, "state list:") }
+		// A rollback keeps the newest schemas and quotas.
+		isDeclaration := func(line string) bool {
+			return strings.HasPrefix(line, "state list:") || strings.HasPrefix(line, "quota list:")
+		}
 		want := slices.Concat(slices.DeleteFunc(earlier.Content, isDeclaration), slices.DeleteFunc(f.Content, func(line string) bool { return !isDeclaration(line) }))
 		o.expectContent(b, slices.Sorted(slices.Values(want)))
+		o.expectCursor(f, keel.ErrCursorExpired)
 		o.expectHiddenParts(b, 2)
 		o.do("reducing add k sum 1 --key a")
 		o.do("checkpoint create")
@@ -207,6 +225,7 @@ func TestCompatCheckpoints(t *testing.T) {
 				from := f.Checkpoints[kind]
 				o.do(fmt.Sprintf("cluster init --nodes n1=%s --shards %d --restore file://%s/objects/%s", o.n[0].Raft, at.shards, o.root(), from.Key))
 				o.expectContent(b, from.Content)
+				o.expectCursor(f, keel.ErrInvalid)
 				o.expectHiddenParts(b, at.round)
 			})
 		}

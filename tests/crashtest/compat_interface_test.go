@@ -76,7 +76,9 @@ func checkOutput(t *testing.T, b compat.Baseline, server, tools release) {
 	o.start(0)
 	var facts []string
 	for line := range strings.Lines(string(session)) {
-		if command := strings.TrimSpace(line); !strings.HasPrefix(command, "#") {
+		if command := strings.TrimSpace(line); command == "$JOB" {
+			o.writeJob(1) // keelctl cannot write marks and positions
+		} else if !strings.HasPrefix(command, "#") {
 			facts = append(facts, o.commandFacts(command)...)
 		}
 	}
@@ -95,11 +97,19 @@ func (o operator) commandFacts(command string) []string {
 		text = r.stderr
 		o.t.Logf("%s: %s", command, text)
 	}
-	var value any
-	if err := json.Unmarshal([]byte(text), &value); err != nil {
-		o.t.Fatalf("keelctl %s printed no JSON: %v\n%s", command, err, text)
+	// Only watch prints more than one value.
+	values := json.NewDecoder(strings.NewReader(text))
+	for more := true; more; more = strings.HasPrefix(command, "watch ") && values.More() {
+		var value any
+		if err := values.Decode(&value); err != nil {
+			o.t.Fatalf("keelctl %s printed no JSON: %v\n%s", command, err, text)
+		}
+		facts = append(facts, jsonFacts(command+": ", value)...)
 	}
-	return append(facts, jsonFacts(command+": ", value)...)
+	if rest := strings.TrimSpace(text[values.InputOffset():]); rest != "" {
+		o.t.Fatalf("keelctl %s printed %q after its JSON", command, rest)
+	}
+	return facts
 }
 
 // jsonFacts lists each key and its type, and the values that programs switch on.

@@ -31,6 +31,9 @@ func (o operator) writeRound(b compat.Baseline, round int) {
 		o.writeWithSchema(round)
 		o.writeNonKeyed(round)
 	}
+	if b.ClusterVersion >= 4 {
+		o.writeJob(round)
+	}
 	if b.ClusterVersion >= 3 {
 		o.writeJoin(round)
 		if round != 3 { // that one ends in a changelog checkpoint, which needs unchanged ranges
@@ -142,6 +145,11 @@ func recordFixture(t *testing.T, b compat.Baseline, engine string) {
 	o.do("checkpoint create")
 	o.writeRound(b, 2)
 	f.Checkpoints["incremental"] = o.recordCheckpoint(b, "checkpoint create", false)
+	if b.ClusterVersion >= 4 {
+		var err error
+		_, f.Cursor, err = o.changes(keel.WatchOptions{Start: keel.FromOldest})
+		noError(t, err)
+	}
 	o.do("shard snapshot 1")
 
 	o.kill(0)
@@ -158,6 +166,12 @@ func recordFixture(t *testing.T, b compat.Baseline, engine string) {
 	text, err := json.MarshalIndent(f, "", " ")
 	noError(t, err)
 	noError(t, os.WriteFile(filepath.Join(o.root(), "expected.json"), text, 0o644))
+	o.pack(b.Path(engine + ".zip"))
+}
+
+// pack archives the stopped node's directory and all that lies beside it.
+func (o operator) pack(file string) {
+	t := o.t
 	noError(t, filepath.WalkDir(o.root(), func(path string, d fs.DirEntry, err error) error {
 		if err == nil && (path == o.n[0].Log || strings.HasPrefix(d.Name(), "LOG")) {
 			return os.Remove(path) // diagnostics, not data
@@ -168,5 +182,5 @@ func recordFixture(t *testing.T, b compat.Baseline, engine string) {
 	w := zip.NewWriter(&archive)
 	noError(t, w.AddFS(os.DirFS(o.root())))
 	noError(t, w.Close())
-	noError(t, os.WriteFile(b.Path(engine+".zip"), archive.Bytes(), 0o644))
+	noError(t, os.WriteFile(file, archive.Bytes(), 0o644))
 }

@@ -23,6 +23,8 @@ func upgradeFrom(t *testing.T, b compat.Baseline) {
 	baseline := built(b)
 	current.program(t, "node")
 	current.program(t, "flights")
+	// While this tree has no newer cluster version, there is nothing to finalize and nobody to lock out.
+	raises := newestClusterVersion(t) > b.ClusterVersion
 	o := operator{placeNodes(t, baseline.program(t, "node"), "rocks"), current}
 	o.args = []string{"--object-store=file://" + filepath.Join(o.root(), "objects")}
 	for i := range o.n {
@@ -35,12 +37,19 @@ func upgradeFrom(t *testing.T, b compat.Baseline) {
 		t.Log(name)
 		oldJob.during(func() { newJob.during(do) })
 	}
+	expectFinalizeWaitsFor := func(node string) {
+		if raises {
+			o.expectRefusal("cluster upgrade finalize --yes", node)
+		} else {
+			o.do("cluster upgrade finalize --yes")
+		}
+	}
 
 	step("checkpoint on the baseline", func() { o.do("checkpoint create") })
 	step("upgrade n1", func() { o.restartAs(0, current) })
 	step("upgrade n2", func() {
 		o.restartAs(1, current)
-		o.expectRefusal("cluster upgrade finalize --yes", "n3")
+		expectFinalizeWaitsFor("n3")
 		o.do("shard transfer 1 --to n1")
 		o.do("shard compact 1") // so that the downgrade reads files written by this tree
 		o.do("checkpoint create")
@@ -54,7 +63,7 @@ func upgradeFrom(t *testing.T, b compat.Baseline) {
 	})
 	step("downgrade n1", func() {
 		o.restartAs(0, baseline)
-		o.expectRefusal("cluster upgrade finalize --yes", "n1")
+		expectFinalizeWaitsFor("n1")
 		o.agree()
 	})
 	step("upgrade n1 again and finalize", func() {
@@ -66,7 +75,13 @@ func upgradeFrom(t *testing.T, b compat.Baseline) {
 	step("start the baseline after finalizing", func() {
 		o.terminate(1)
 		noError(t, os.CopyFS(dir+".stale", os.DirFS(dir)))
-		o.expectFailedStart(1, baseline, "version")
+		if raises {
+			o.expectFailedStart(1, baseline, "version")
+		} else {
+			o.startAs(1, baseline)
+			o.healthy()
+			o.terminate(1)
+		}
 		o.startAs(1, current)
 		o.healthy()
 	})
@@ -88,6 +103,24 @@ func upgradeFrom(t *testing.T, b compat.Baseline) {
 	o.do("shard compact 1")
 	o.terminate(0)
 	expectNativeParts(t, o.n[0].Dir)
+}
+
+// newestClusterVersion returns the version at which this tree starts a new cluster.
+func newestClusterVersion(t *testing.T) int {
+	o := singleNode(t, current, current, "mem")
+	o.start(0)
+	defer o.kill(0)
+	o.do("cluster init --shards 1 --nodes n1=" + o.n[0].Raft)
+	return o.clusterVersion()
+}
+
+func (o operator) clusterVersion() int {
+	var status struct{ ClusterVersion int }
+	o.decode("cluster upgrade status", &status)
+	if status.ClusterVersion == 0 {
+		o.t.Fatal("keelctl cluster upgrade status names no cluster version")
+	}
+	return status.ClusterVersion
 }
 
 // A cluster without a majority cannot finalize an upgrade, so the survivor's new
