@@ -177,6 +177,7 @@ rescale: ## 3, 5, 4 and 3 real nodes with splits, merges, moves and kills, check
 mixed: deps ## all features at once on both engines, under rescaling, rollbacks and faults, for 30 minutes
 	$(GO) test ./tests/crashtest -run TestCrashMixed -count=1 -timeout 1h -v -long
 
+compat test-long: flink-tools flink-jar
 compat: deps ## compatibility with earlier versions, including rolling upgrades under load
 	@$(runtests) -stages compat -long
 

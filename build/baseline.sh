@@ -11,6 +11,18 @@ flags="-trimpath -buildvcs=false"
 
 build() {
     old=$PWD/.deps/baseline-$1
+    build_programs "$1"
+    [ ! -d "$old/flink" ] || [ -f "$old/bin/keelstate-flink.jar" ] || build_jar "$1"
+}
+
+build_jar() {
+    echo "baseline: building the Flink backend of commit $1" >&2
+    build/java.sh
+    mvn --batch-mode --quiet -f "$old/flink/pom.xml" --projects backend --also-make -DskipTests package >&2
+    mv "$old/flink/backend/target/keelstate-flink-2.2.jar" "$old/bin/keelstate-flink.jar"
+}
+
+build_programs() {
     [ ! -f "$old/stamp" ] || return 0
     if ! git cat-file -e "$1^{commit}" 2>/dev/null; then
         echo "baseline: this clone lacks commit $1; run 'git fetch --unshallow', or use 'make compat-short'" >&2
@@ -45,4 +57,5 @@ if [ -f "$recorded/session.txt" ]; then
     GOFLAGS=$flags "$go" test -C "$old" -count=1 ./tests/compat -run '^TestCompat(GoAPI|PythonAPI|Protos)$' -compat.record="$commit"
     cp "$old/$recorded"/* "$recorded/"
 fi
-"$go" test -count=1 -tags compat ./tests/crashtest -run '^TestRecordBaseline$' -compat.record="$commit"
+[ ! -d "$old/flink" ] || build/flink.sh
+"$go" test -count=1 -tags compat ./tests/crashtest -run '^TestRecordBaseline' -compat.record="$commit"

@@ -13,6 +13,7 @@
         <module>backend</module>
         <module>flights</module>
         <module>bench</module>
+        <module>compat</module>
     </modules>
 
     <properties>

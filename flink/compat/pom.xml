@@ -1,0 +1,39 @@
+<?xml version="1.0" encoding="UTF-8"?>
+<project xmlns="http://maven.apache.org/POM/4.0.0" xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance"
+         xsi:schemaLocation="http://maven.apache.org/POM/4.0.0 https://maven.apache.org/xsd/maven-4.0.0.xsd">
+    <modelVersion>4.0.0</modelVersion>
+
+    <parent>
+        <groupId>io.keelstate</groupId>
+        <artifactId>keelstate-flink-parent</artifactId>
+        <version>0.1.0-SNAPSHOT</version>
+    </parent>
+
+    <!-- The tests in tests/crashtest compile these programs against Flink's distribution, and run them with the
+         jar of one release or another. Maven only runs Checkstyle on them, and fetches japicmp. -->
+    <artifactId>keelstate-flink-compat</artifactId>
+    <packaging>pom</packaging>
+    <name>Programs of the compatibility tests</name>
+
+    <build>
+        <plugins>
+            <plugin>
+                <artifactId>maven-dependency-plugin</artifactId>
+                <version>3.8.1</version>
+                <configuration>
+                    <artifactItems>
+                        <artifactItem>
+                            <groupId>com.github.siom79.japicmp</groupId>
+                            <artifactId>japicmp</artifactId>
+                            <version>0.26.1</version>
+                            <classifier>jar-with-dependencies</classifier>
+                            <destFileName>japicmp.jar</destFileName>
+                            <overWrite>true</overWrite>
+                        </artifactItem>
+                    </artifactItems>
+                    <outputDirectory>${project.build.directory}</outputDirectory>
+                </configuration>
+            </plugin>
+        </plugins>
+    </build>
+</project>
