@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"io/fs"
 	"maps"
 	"math"
 	"os"
@@ -56,10 +57,16 @@ func (p python) start(t *testing.T, c *nodes, modules ...string) (finish func())
 	return func() {
 		defer time.AfterFunc(3*time.Minute, process.Kill).Stop()
 		var failures map[string]string
-		if err := process.Wait(); err != nil || json.Unmarshal(stdout.Bytes(), &failures) != nil || len(failures) < len(modules) {
+		if err := process.Wait(); err != nil || json.Unmarshal(stdout.Bytes(), &failures) != nil {
 			t.Fatalf("running %v: %v\n%s\n%s", modules, err, &stdout, &stderr)
 		}
-		for _, name := range slices.Sorted(maps.Keys(failures)) {
+		names := slices.Sorted(maps.Keys(failures))
+		for _, module := range modules {
+			if !slices.ContainsFunc(names, func(name string) bool { return strings.HasPrefix(name, module+".") }) {
+				t.Errorf("no test of %s has run", module)
+			}
+		}
+		for _, name := range names {
 			t.Run(name, func(t *testing.T) {
 				if failures[name] != "" {
 					t.Errorf("%s\n%s", failures[name], &stderr)
@@ -80,9 +87,29 @@ func TestKillUnderThePythonClient(t *testing.T) {
 	client := c.client()
 	p.start(t, c, "test_rollback")() // before the Go client writes
 	checkSamples := writeSamples(t, client)
-	p.start(t, c, "test_codecs", "test_states", "test_misuse", "test_retries", "test_long", "test_interop")()
+	p.start(t, c, "test_interop")()
 	t.Run("Go reads what Python wrote", checkSamples)
+	for _, module := range otherPythonModules(t) {
+		p.start(t, c, module)()
+	}
 	p.failOver(t, c, client)
+}
+
+// otherPythonModules finds the test modules that need no Go test to prepare for them, so a new one runs unasked.
+func otherPythonModules(t *testing.T) (modules []string) {
+	prepared := []string{"test_rollback", "test_interop", "test_failover", "test_tls"}
+	tests := os.DirFS(pythonClient + "/tests")
+	noError(t, fs.WalkDir(tests, ".", func(path string, d fs.DirEntry, err error) error {
+		module, isPython := strings.CutSuffix(path, ".py")
+		if err == nil && isPython && strings.HasPrefix(d.Name(), "test") && !slices.Contains(prepared, module) {
+			modules = append(modules, strings.ReplaceAll(module, "/", "."))
+		}
+		return err
+	}))
+	if len(modules) == 0 {
+		t.Fatal("found no Python tests")
+	}
+	return modules
 }
 
 // writeSamples is the Go side of test_interop.py.

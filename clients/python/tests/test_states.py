@@ -9,15 +9,6 @@ from keelstate import (
 from support import ENDPOINTS, ClusterTest
 
 
-def load_tests(loader, tests, pattern):
-    """tests/crashtest names this module, and gets these with it."""
-    tests.addTests(loader.loadTestsFromNames([
-        "test_batches", "test_pipeline", "test_reshape", "test_scans", "test_joins", "test_nonkeyed",
-        "test_aio", "test_testing", "test_owners", "test_timers", "test_ranges", "test_cursor", "test_feed",
-        "test_quotas"]))
-    return tests
-
-
 class States(ClusterTest):
     def test_readme(self):
         example = (Path(__file__).parents[1] / "README.md").read_text().split("```python")[1].split("```")[0]
