@@ -8,7 +8,6 @@ const debianPython = "/usr/bin/python3"
 // checkPython lints every Python file and type-checks the client and its example.
 func (r *runner) checkPython(ctx context.Context) tally {
 	t := r.check(ctx, "checks", "flake8", debianPython, "-m", "flake8")
-	t.add(r.check(ctx, "checks", "mypy", debianPython, "-m", "mypy", "--strict",
-		"--config-file", "clients/python/pyproject.toml", "clients/python/src", "examples/windows/windows.py"))
+	t.add(r.check(ctx, "checks", "mypy", "build/mypy.sh", "clients/python/src", "examples/windows/windows.py"))
 	return t
 }

@@ -39,7 +39,7 @@ class Attempt:
     """One try at one node."""
 
     address: str
-    channel: Any
+    channel: grpc.Channel
     seconds: float | None
     cluster: str
 
@@ -56,11 +56,12 @@ class Attempt:
 
     def exchange(self, method: str, requests: Iterator[bytes], reply: type[Message]) -> Any:
         """Open a stream in both directions. It has no deadline."""
-        stub = self.channel.stream_stream("/keelstate.v1." + method, response_deserializer=reply.FromString)
+        stub: grpc.StreamStreamMultiCallable[bytes, Message] = self.channel.stream_stream(
+            "/keelstate.v1." + method, response_deserializer=reply.FromString)
         return stub(requests, metadata=self._metadata())
 
-    def _metadata(self) -> list[tuple[str, str]]:
-        return [("keelstate-cluster", self.cluster)] if self.cluster else []
+    def _metadata(self) -> tuple[tuple[str, str], ...]:
+        return (("keelstate-cluster", self.cluster),) if self.cluster else ()
 
     def _invoke(self, bind: Any, method: str, request: Message, reply: type[Message]) -> Any:
         stub = bind("/keelstate.v1." + method, response_deserializer=reply.FromString)
@@ -78,7 +79,7 @@ class Connection:
         self._certs = certs
         self._endpoints = list(endpoints)
         self._addresses = list(dict.fromkeys(self._endpoints))  # the first is in use
-        self._channels: dict[str, Any] = {}
+        self._channels: dict[str, grpc.Channel] = {}
         self._cluster = ""
         self._topology_due = time.monotonic()
         self._lock = threading.Lock()
@@ -154,7 +155,7 @@ class Connection:
         with self._lock:
             return list(self._addresses)
 
-    def explain(self, error: Any, attempt: Attempt) -> common_pb2.ErrorDetail:
+    def explain(self, error: grpc.RpcError, attempt: Attempt) -> common_pb2.ErrorDetail:
         """Describe the failure of an attempt at a chosen node, and load certificates that may mend it."""
         detail = detail_of(error, attempt.address)
         if detail.reason in ("unavailable", "unauthenticated") and self._reload_certs(attempt):
@@ -170,7 +171,7 @@ class Connection:
                 self._channels[address] = self._dial(address)
             return Attempt(address, self._channels[address], seconds, self._cluster)
 
-    def _dial(self, address: str) -> Any:
+    def _dial(self, address: str) -> grpc.Channel:
         if self._certs is None:
             return grpc.insecure_channel(address, _CHANNEL_OPTIONS)
         return grpc.secure_channel(address, self._certs.credentials(), _CHANNEL_OPTIONS)

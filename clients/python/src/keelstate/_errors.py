@@ -4,7 +4,8 @@ import reprlib
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from google.protobuf import any_pb2, empty_pb2, unknown_fields
+from google.protobuf import any_pb2, empty_pb2
+from google.protobuf import unknown_fields  # type: ignore[attr-defined]  # the stubs lack this module
 
 from .v1 import common_pb2
 

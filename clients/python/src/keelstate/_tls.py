@@ -3,7 +3,6 @@
 import os
 import ssl
 from pathlib import Path
-from typing import Any
 
 import grpc
 
@@ -17,7 +16,7 @@ class Certificates:
         self._directory = Path(directory).absolute()
         self._contents = self._read()
 
-    def credentials(self) -> Any:
+    def credentials(self) -> grpc.ChannelCredentials:
         return grpc.ssl_channel_credentials(*self._contents)
 
     def reload(self) -> bool:
