@@ -227,7 +227,13 @@ down: ## stop them
 status: ## show them
 	@scripts/status.sh $(ARGS)
 
-lint: deps ## vet, gofmt, golangci-lint, layering, dependencies
+# The stages checks, unit and slow run ShellCheck, or test the script that does.
+.PHONY: shell-linter
+tools check lint unit: shell-linter
+shell-linter:
+	@build/deps.sh shellcheck
+
+lint: deps ## the linters, C++ warnings, generated code, layering, dependencies
 	@$(runtests) -stages checks
 
 golangci: deps ## golangci-lint on the Go files added after 2684d80

@@ -21,6 +21,7 @@ case $version in
 [!0-9]* | *[!0-9A-Za-z.+-]*) fail "VERSION must look like 1.2.0 or 1.2.0-rc1, not '$version'" ;;
 esac
 prefix=${PREFIX-/usr/local}
+# shellcheck disable=SC2088 # the pattern matches a tilde that make has passed on unexpanded
 case $prefix in
 *[\"\\%\$\|\&]*) fail "PREFIX must not contain any of \"\\%\$|&; choose another directory" ;;
 "~/"*) prefix=$HOME/${prefix#??} ;;
@@ -92,7 +93,7 @@ write_deb() (
 case ${1:-} in
 install)
     target=${DESTDIR:-}$prefix
-    mkdir -p "$target" && [ -w "$target" ] || fail "cannot write to $target; run as root or set PREFIX"
+    { mkdir -p "$target" && [ -w "$target" ]; } || fail "cannot write to $target; run as root or set PREFIX"
     build_programs
     add_files
     add_unit "$prefix"

@@ -19,7 +19,7 @@ clean_up() {
     trap - EXIT
     for pid in $(jobs -p); do kill_child "$pid"; done
     stop_nodes 1 2 3
-    rm -rf "$dir"/{n1,n2,n3,objects} "$home"/{lib,tmp,input,checkpoints}
+    rm -rf "$dir"/{n1,n2,n3,objects} "${home:?}"/{lib,tmp,input,checkpoints}
     if [ "$code" -ne 0 ]; then say "flink-demo: FAILED; logs are in $dir/"; fi
     exit "$code"
 }
@@ -88,6 +88,7 @@ say "$(grep '^state\.' "$home/conf/config.yaml" | sed 's/^/  /')"
 for i in 1 2 3; do start_node "$i"; done
 start_flink jobmanager
 start_flink taskmanager
+# shellcheck disable=SC2119 # its arguments are optional
 found || fail "the cluster did not become healthy"
 await 120 "the JobManager answers" rest overview --output /dev/null
 

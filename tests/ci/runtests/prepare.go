@@ -18,7 +18,9 @@ var (
 	lintCommand = []string{"go", "run", "./tests/ci/lintnew"}
 )
 
-func prepareChecks(context.Context, *runner) [][]string { return [][]string{vetCommand, lintCommand} }
+func prepareChecks(context.Context, *runner) [][]string {
+	return [][]string{vetCommand, lintCommand, cxxCommand}
+}
 
 func prepareRace(ctx context.Context, r *runner) [][]string {
 	pkgs, err := racePackages(ctx, r)

@@ -45,6 +45,7 @@ const (
 var concurrent = []string{
 	"api/server", "broadcast", "client", "cluster", "engine", "raftfsm", "internal/net/memnet", "internal/vfs",
 	"internal/store/accel", "internal/console/activity", "internal/net/certs", "internal/net/connlimit", "internal/console", "cmd/internal/bulk",
+	"snapshot", "objectstore", "internal/quota", "internal/store/gaps",
 }
 
 // sequential are those of them that start goroutines only in tests with "Concurrent" in
@@ -80,7 +81,7 @@ func stages() []stage {
 		{"java-slow", "Checkstyle and the Java tests tagged slow", 20 * time.Minute, slow, runSlowJava, nil},
 		{"flink", "the shaded jar in real Flink processes", 12 * time.Minute, slow, runFlink, nil},
 		{"race", "the concurrent packages under the race detector", 20 * time.Minute, slow, runRace, prepareRace},
-		{"checks", "go vet, golangci-lint, tsc, ESLint, flake8, mypy and the stage rules", 12 * time.Minute, slow, runChecks, prepareChecks},
+		{"checks", "linters, generated code and the stage rules", 12 * time.Minute, slow, runChecks, prepareChecks},
 		{"flink-demo", "a Flink job with failures and a rescale", 10 * time.Minute, longOnly, runFlinkDemo, nil},
 		{"rescale", "rescale operations with a fault at every step", 60 * time.Minute, longOnly, runRescale, nil},
 		{"packages", "the packages and the Helm chart, outside the checkout", 45 * time.Minute, longOnly, runPackages, nil},
@@ -106,6 +107,9 @@ func runChecks(ctx context.Context, r *runner) tally {
 	t := runRules(ctx, r)
 	t.add(r.check(ctx, "checks", "go vet ./...", vetCommand...))
 	t.add(r.check(ctx, "checks", "golangci-lint", lintCommand...))
+	t.add(r.check(ctx, "checks", "C++ warnings", cxxCommand...))
+	t.add(r.check(ctx, "checks", "shellcheck", "build/shellcheck.sh"))
+	t.add(r.check(ctx, "checks", "proto-check", "make", "proto-check"))
 	t.add(r.checkPython(ctx))
 	t.add(r.check(ctx, "checks", "tsc and eslint", "build/weblint.sh"))
 	return t
