@@ -40,9 +40,14 @@ func (s *Store) Put(ctx context.Context, key string, body objectstore.Body) erro
 	return nil
 }
 
+// signWholeBody is minio-go's DisableContentSha256. An upload then signs the digest that we pass,
+// as it does over TLS. Otherwise plain HTTP gets a streaming signature, whose reader must not be
+// closed during a read, and net/http does that when a redirect arrives before the body is sent.
+const signWholeBody = true
+
 // ifAbsent is the condition of OC2.
 func ifAbsent() minio.PutObjectOptions {
-	o := minio.PutObjectOptions{ContentType: "application/octet-stream"}
+	o := minio.PutObjectOptions{ContentType: "application/octet-stream", DisableContentSha256: signWholeBody}
 	o.SetMatchETagExcept("*")
 	return o
 }
@@ -130,7 +135,7 @@ func (s *Store) sendPart(ctx context.Context, key, id string, number int, b []by
 	sum := sha256.Sum256(b)
 	ctx = s.withDigests(ctx, b, sum[:])
 	part, err := s.core.PutObjectPart(ctx, s.o.Bucket, s.prefix+key, id, number, bytes.NewReader(b), int64(len(b)),
-		minio.PutObjectPartOptions{Sha256Hex: hex.EncodeToString(sum[:])})
+		minio.PutObjectPartOptions{Sha256Hex: hex.EncodeToString(sum[:]), DisableContentSha256: signWholeBody})
 	if err != nil {
 		return minio.CompletePart{}, fmt.Errorf("part %d: %w", number, err)
 	}
