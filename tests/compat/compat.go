@@ -37,7 +37,9 @@ var record = flag.String("compat.record", "", "the commit whose files to record;
 func Recording() bool { return *record != "" }
 
 // Each runs a subtest for each baseline, or for the one that is being recorded.
-func Each(t *testing.T, test func(*testing.T, Baseline)) { each(t, func(Baseline) bool { return true }, test) }
+func Each(t *testing.T, test func(*testing.T, Baseline)) {
+	each(t, func(Baseline) bool { return true }, test)
+}
 
 // EachReleased is Each for the released baselines.
 func EachReleased(t *testing.T, test func(*testing.T, Baseline)) {
