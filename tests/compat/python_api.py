@@ -3,8 +3,9 @@
 import ast
 import importlib
 import inspect
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Coroutine, Iterator
 from pathlib import Path
+from typing import get_origin
 
 import keelstate
 
@@ -34,11 +35,17 @@ def call_facts(name: str, function: Callable[..., object]) -> Iterator[str]:
             yield f"{name} has {p.name}={p.default!r}"
 
 
+def is_awaited(function: Callable[..., object]) -> bool:
+    """A plain function that returns a coroutine is called in the same way as an async one."""
+    returns = inspect.get_annotations(function).get("return")
+    return inspect.iscoroutinefunction(function) or get_origin(returns) is Coroutine
+
+
 def facts(name: str, value: object) -> Iterator[str]:
     yield name
     if inspect.isfunction(value) or inspect.isclass(value) and value.__name__ not in HANDLES:
         yield from call_facts(name, value)
-    if inspect.iscoroutinefunction(value):
+    if inspect.isfunction(value) and is_awaited(value):
         yield f"{name} is awaited"
     if not inspect.isclass(value):
         return
