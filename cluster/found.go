@@ -17,7 +17,7 @@ import (
 )
 
 // formatVersion is the newest format that nodes of this build write.
-const formatVersion = meta.Version4
+const formatVersion = meta.Version5
 
 // initMargin is how long before a caller's deadline an init that has not ended
 // says how far it is: an answer at the deadline itself is never read. A caller

@@ -108,6 +108,25 @@ func TestUpgradeIsReversibleUntilItIsFinalized(t *testing.T) {
 	})
 }
 
+func TestVersion5WaitsForEveryNodeOfVersion4(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		k := newUpgradeKit(t, 0, 0, 4)
+		k.mustWrite(k.put("k", "first"))
+		if st := k.status(); st.Version != 4 || st.Target < 5 {
+			t.Fatalf("%+v", st)
+		}
+		k.refuses("n3 supports cluster versions up to 4", func() error { return k.finalize() })
+		k.restartWith(2, 0)
+		k.Eventually("the upgrade is finalized", func() error { return k.finalize() })
+		k.Stop(2)
+		k.builds[2] = 4
+		if err := k.TryStart(2); !errors.Is(err, base.ErrFormatVersion) {
+			t.Fatalf("a downgrade after finalizing: %v", err)
+		}
+		k.wantValue("first")
+	})
+}
+
 func TestFinalizeWithoutALostNode(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		k := newUpgradeKit(t, 0, 0, 1)

@@ -22,6 +22,8 @@ const (
 	VersionRescale = 3
 	// Version4 adds what docs/upgrades.md lists for it.
 	Version4 = 4
+	// Version5 adds what docs/upgrades.md lists for it.
+	Version5 = 5
 )
 
 // Version is the cluster version, or 0 before the cluster is initialized.
