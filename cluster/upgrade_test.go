@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"strings"
 	"testing"
@@ -244,5 +245,54 @@ func TestAccumulatorImportWaitsForTheUpgrade(t *testing.T) {
 			res := k.write(state.Mutation{State: d.ID, Op: state.OpMergeAccumulator, Key: []byte("k"), Value: make([]byte, 16)})
 			return res.Failure()
 		})
+	})
+}
+
+func TestJoinsRefreshTheirRecordsOnlyAfterTheUpgrade(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		k := newUpgradeKit(t, 0, 0, 4)
+		d, _, rev, err := k.Node(0).Declare(k.ctx(), state.Declaration{Keyspace: "gated", Name: "j", Kind: state.KindMap,
+			KeyType: keygroup.String, UserKeyType: keygroup.Bytes, ValueType: keygroup.Bytes,
+			TTL: state.TTL{Ms: 60, EventTime: true, RefreshOnRead: true}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		k.rev = rev
+		now := uint64(1)
+		join := func(key string, side joinfmt.Flags) (matched bool) {
+			ticket := binary.BigEndian.AppendUint64(make([]byte, 8), now)
+			k.mustWrite(state.Mutation{State: d.ID, Op: state.OpWatermark, Timestamp: now})
+			k.mustWrite(state.Mutation{State: d.ID, Op: state.OpJoin, Key: []byte(key), Value: ticket,
+				Elements: [][]byte{joinfmt.Record{Flags: side, Value: []byte("v")}.Append(nil)}})
+			now += 25
+			page := state.Query{State: d.ID, Kind: state.QueryGet, Key: []byte(key), UserKey: joinfmt.PageKey(ticket, 0)}
+			return len(k.read(page).Value) > 0
+		}
+		pairs := func(key string) (n int) {
+			join(key, 0)
+			for range 4 {
+				if join(key, joinfmt.Right) {
+					n++
+				}
+			}
+			return n
+		}
+		if n := pairs("before"); n != 2 {
+			t.Errorf("%d pairs at version 4", n)
+		}
+		k.restartWith(2, 0)
+		k.Eventually("the upgrade is finalized", func() error { return k.finalize() })
+		for _, i := range k.Running() {
+			eventually(t, "each node knows it", func() bool {
+				st, err := k.Node(i).UpgradeStatus(k.ctx())
+				return err == nil && st.Version >= 5
+			})
+		}
+		if n := pairs("after"); n != 4 {
+			t.Errorf("%d pairs at version 5", n)
+		}
+		// The node applies the entries of both versions again, and must come to the same result as the others.
+		k.restartWith(1, 0)
+		k.checkHashes()
 	})
 }

@@ -300,7 +300,12 @@ func (c *Command) items() int {
 func (c *Command) readMutation(r *reader, m *Mutation) {
 	begin := r.b
 	m.Op = state.Op(r.u8("op"))
-	t := readTarget(r, hasNamespace|hasTimestamp)
+	known := hasNamespace | hasTimestamp
+	if m.Op == state.OpJoinHashed {
+		known |= refreshes
+	}
+	t := readTarget(r, known)
+	m.Refreshes = t.flags&refreshes != 0
 	if t.flags&hasTimestamp != 0 {
 		m.Timestamp = readNumber(r, "timestamp")
 	}

@@ -23,6 +23,7 @@ const (
 	// Flags of mutations and preconditions.
 	hasNamespace byte = 0x01
 	hasUserKey   byte = 0x02
+	refreshes    byte = 0x08 // of a join, from cluster version 5
 )
 
 func appendEnvelope(dst []byte, k CommandKind) []byte {
@@ -247,6 +248,9 @@ func appendMutation(dst []byte, m *state.Mutation) ([]byte, error) {
 	var flags byte
 	if m.Timestamp != 0 {
 		flags = hasTimestamp
+	}
+	if m.Refreshes {
+		flags |= refreshes
 	}
 	dst = appendTarget(dst, flags, m.State, uint64(m.Group), m.Key, m.Namespace)
 	if m.Timestamp != 0 {

@@ -95,6 +95,9 @@ func samples(t failer) []sample {
 		{"write-accumulator", encodeWrite(t, 1, 2, request(state.Mutation{State: 4, Op: state.OpMergeAccumulator, Key: []byte("k"), Value: make([]byte, 16)}))},
 		{"write-join", encodeWrite(t, 1, 2, request(state.Mutation{State: mapID, Op: state.OpJoin, Key: []byte("k"), Value: []byte("0123456789abcdef"), Elements: [][]byte{[]byte("\x15\x00r")}}))},
 		{"write-join-hashed", encodeWrite(t, 1, 2, request(state.Mutation{State: mapID, Op: state.OpJoinHashed, Key: []byte("k"), Value: []byte("0123456789abcdef"), Elements: [][]byte{[]byte("\x15\x00r"), []byte("\x1a\x00l")}}))},
+		{"write-join-refreshing", encodeWrite(t, 1, 2, request(state.Mutation{State: mapID, Op: state.OpJoinHashed,
+			Key: []byte("k"), Value: []byte("0123456789abcdef"), Elements: [][]byte{[]byte("\x15\x00r")},
+			Timestamp: 300, Refreshes: true}))},
 		{"write-branch", encodeWrite(t, 1, 2, request(state.Mutation{State: 6, Op: state.OpBranch, Key: []byte("k"), Value: []byte("\x12\x01b\x00\x00\x00\x00"),
 			Entries: []state.Entry{{UserKey: []byte("a"), Value: []byte("1")}, {UserKey: []byte("b"), Null: true}}}))},
 		{"write-timed", encodeWrite(t, 1, 2, request(timed, state.Mutation{State: listID, Op: state.OpWatermark, Timestamp: 300}))},
@@ -231,7 +234,7 @@ func describe(c *raftfsm.Command) string {
 	}
 	var none state.Declaration // optional fields are shown only when they are set
 	return strings.NewReplacer(fmt.Sprintf(" TTL:%+v", none.TTL), "", fmt.Sprintf(" Expiry:%+v", none.Expiry), "", fmt.Sprintf(" Feed:%+v", none.Feed), "",
-		" Timestamp:0", "", " Schema:", "").Replace(b.String())
+		" Timestamp:0", "", " Schema:", "", " Refreshes:false", "").Replace(b.String())
 }
 
 func TestEveryCommandHasOneEncoding(t *testing.T) {

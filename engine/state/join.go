@@ -45,6 +45,8 @@ type storedRecord struct {
 	// Only OpJoinHashed uses these.
 	arrival   joinfmt.Arrival
 	retracted bool
+	// refreshed says that header has a timestamp that is not stored yet.
+	refreshed bool
 }
 
 // join writes the records and rows of one mutation. How it finds the stored records is up
@@ -78,7 +80,7 @@ func applyJoin(tx *engine.Txn, d *Declaration, cell []byte, m *Mutation, st Stam
 	if m.Op == OpJoin {
 		return (&plainJoin{join: j}).run(records)
 	}
-	return (&hashedJoin{join: j}).run(records)
+	return (&hashedJoin{join: j, refreshes: m.Refreshes && d.TTL.RefreshOnRead}).run(records)
 }
 
 func (j *join) key(userKey []byte) []byte {
@@ -113,12 +115,18 @@ func (j *join) read(it engine.Iterator, probed *int) (*storedRecord, error) {
 	return &storedRecord{Record: r, key: both[:n], header: h}, nil
 }
 
+// timeOf is the TTL timestamp of a record that arrives.
+func (j *join) timeOf(r joinfmt.Record) uint64 {
+	if j.d.TTL.EventTime && r.Timestamp != 0 {
+		return j.d.Expiry.Timestamp(&j.d.TTL, j.stamp.ClockMs, r.Timestamp)
+	}
+	return j.stamp.timestamp
+}
+
 // insert adds the rows of a record and stores it. It returns nil if it was not stored.
 func (j *join) insert(r joinfmt.Record, userKey []byte, partners []*storedRecord) *storedRecord {
 	s := &storedRecord{Record: r, key: j.key(userKey), header: header(j.d, j.stamp, 0)}
-	if s.Timestamp = 0; j.d.TTL.EventTime && r.Timestamp != 0 {
-		s.header.TimestampMs = j.d.Expiry.Timestamp(&j.d.TTL, j.stamp.ClockMs, r.Timestamp)
-	}
+	s.Timestamp, s.header.TimestampMs = 0, j.timeOf(r)
 	for _, p := range partners {
 		j.setPadded(p, false)
 		j.emit(r, p.Value, false)

@@ -23,6 +23,8 @@ type joinEnv struct {
 	visited int
 	// written is what the last mutation counts towards the budget of its entry.
 	written int
+	// refreshes is what the leader sets from cluster version 5.
+	refreshes bool
 }
 
 type visitCounter struct {
@@ -59,7 +61,7 @@ func (j *joinEnv) try(op state.Op, records ...joinfmt.Record) (pages []byte, err
 	e.Helper()
 	e.seq++
 	m := j.mutation(op)
-	m.Value = binary.BigEndian.AppendUint64(make([]byte, 8), e.seq)
+	m.Value, m.Refreshes = binary.BigEndian.AppendUint64(make([]byte, 8), e.seq), j.refreshes
 	for _, r := range records {
 		m.Elements = append(m.Elements, r.Append(nil))
 	}

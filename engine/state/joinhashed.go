@@ -19,6 +19,8 @@ type hashedJoin struct {
 	// expired are engine keys that the present scan has stepped over.
 	expired [][]byte
 	dropped int
+	// refreshes says that finding a partner restarts its TTL; see joinrefresh.go.
+	refreshes bool
 }
 
 // joinSide is what a mutation knows of the left or the right records.
@@ -68,6 +70,7 @@ func (j *hashedJoin) run(records []joinfmt.Record) error {
 			return tooManyRows()
 		}
 	}
+	j.storeRefreshed()
 	j.storePage()
 	return nil
 }
@@ -77,6 +80,7 @@ func (j *hashedJoin) add(r joinfmt.Record, a joinfmt.Arrival) error {
 	if err != nil {
 		return err
 	}
+	j.refresh(partners, r)
 	s := j.insert(r, r.HashedKey(a), partners)
 	if s == nil {
 		return nil
@@ -113,6 +117,7 @@ func (j *hashedJoin) retract(r joinfmt.Record, index int) error {
 			return err
 		}
 	}
+	j.refresh(partners, r)
 	s := w.records[0]
 	w.records, s.retracted = w.records[1:], true
 	own.size--

@@ -132,6 +132,9 @@ type Mutation struct {
 	// Timestamp is the event time plus 1 for a TTL in event time, and a lower bound
 	// from the leader for a TTL in processing time; 0 if there is none.
 	Timestamp uint64
+	// Refreshes makes an OpJoinHashed restart the TTL of the partners that it finds, if the
+	// state refreshes on reads. The leader sets it from cluster version 5.
+	Refreshes bool
 }
 
 // PreKind is the kind of a precondition.

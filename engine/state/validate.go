@@ -289,6 +289,8 @@ func checkUnused(m *Mutation) error {
 		return base.Invalid("entries", hint)
 	case len(m.Sources) > 0 && m.Op != OpMergeNamespaces:
 		return base.Invalid("sources", hint)
+	case m.Refreshes && m.Op != OpJoinHashed:
+		return base.Invalid("refreshes", hint)
 	}
 	return nil
 }

@@ -277,8 +277,8 @@ func (s *scenario) end() {
 	s.write(16)
 	s.expect("after taking one back", 29, false)
 
-	// A probe of a join is a write: it refreshes nothing, and finds nothing expired.
-	refreshes, showsExpired := s.ttl != nil && s.ttl.RefreshOnRead && !s.join, s.ttl != nil && s.ttl.ReturnExpired && !s.join
+	// A probe of a join is a write, so it finds nothing expired.
+	refreshes, showsExpired := s.ttl != nil && s.ttl.RefreshOnRead, s.ttl != nil && s.ttl.ReturnExpired && !s.join
 	left := map[bool]int64{true: 29}
 	switch {
 	case s.eventTime:

@@ -8,7 +8,7 @@ import (
 	"github.com/keelstate/keelstate/raftfsm"
 )
 
-// joinsForVersion returns the request with the newest join operation that the cluster
+// joinsForVersion returns the request with the newest form of a join that the cluster
 // version allows. It leaves req as it is: the caller may submit it again, also to a leader
 // that has not seen this version yet.
 func joinsForVersion(v *meta.View, req *raftfsm.Request) (*raftfsm.Request, error) {
@@ -16,17 +16,18 @@ func joinsForVersion(v *meta.View, req *raftfsm.Request) (*raftfsm.Request, erro
 	for i := range req.Mutations {
 		var err error
 		switch op := req.Mutations[i].Op; {
-		case op == state.OpJoinHashed:
-			err = v.RequireVersion(meta.Version4, "a checked join")
-		case op != state.OpJoin:
-		case v.Version() < meta.Version4:
-			err = v.RequireVersion(meta.VersionRescale, "a join")
-		default:
+		case !op.IsJoin():
+		case v.Version() >= meta.Version4:
 			if out == req {
 				changed := *req
 				changed.Mutations, out = slices.Clone(req.Mutations), &changed
 			}
-			out.Mutations[i].Op = state.OpJoinHashed
+			// Whatever the TTL is now: it may change before the entry is applied.
+			out.Mutations[i].Op, out.Mutations[i].Refreshes = state.OpJoinHashed, v.Version() >= meta.Version5
+		case op == state.OpJoinHashed:
+			err = v.RequireVersion(meta.Version4, "a checked join")
+		default:
+			err = v.RequireVersion(meta.VersionRescale, "a join")
 		}
 		if err != nil {
 			return nil, err
