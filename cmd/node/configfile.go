@@ -1,8 +1,10 @@
 package main
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"maps"
 	"os"
@@ -19,7 +21,7 @@ func loadFile(path string, known map[string]*setting) (map[string]yaml.Node, err
 	var values map[string]yaml.Node
 	raw, err := os.ReadFile(path)
 	if err == nil {
-		err = yaml.Unmarshal(raw, &values)
+		values, err = readDocuments(raw)
 	}
 	if err != nil {
 		return nil, usagef("config (%s): %w", path, err)
@@ -29,6 +31,35 @@ func loadFile(path string, known map[string]*setting) (map[string]yaml.Node, err
 		return nil, usagef("config (%s): unknown keys: %s; `keelstate-node config explain` lists the known ones", path, strings.Join(unknown, ", "))
 	}
 	return values, nil
+}
+
+// readDocuments returns the settings of all YAML documents in a file. Nothing says which of two
+// documents wins, so they must agree.
+func readDocuments(raw []byte) (map[string]yaml.Node, error) {
+	all := map[string]yaml.Node{}
+	for decoder := yaml.NewDecoder(bytes.NewReader(raw)); ; {
+		var values map[string]yaml.Node
+		if err := decoder.Decode(&values); errors.Is(err, io.EOF) {
+			return all, nil
+		} else if err != nil {
+			return nil, err
+		}
+		for _, key := range slices.Sorted(maps.Keys(values)) {
+			value := values[key]
+			if earlier, repeated := all[key]; !repeated {
+				all[key] = value
+			} else if !sameText(&earlier, &value) {
+				return nil, fmt.Errorf("%s has different values in lines %d and %d; remove one",
+					key, earlier.Line, value.Line)
+			}
+		}
+	}
+}
+
+func sameText(a, b *yaml.Node) bool {
+	x, errX := fileText(a)
+	y, errY := fileText(b)
+	return errX == nil && errY == nil && x == y
 }
 
 // fileText is a value as it is written in the file; a list is joined by commas.

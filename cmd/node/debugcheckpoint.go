@@ -25,7 +25,7 @@ func newDebugCheckpointCommand(environ []string) *cobra.Command {
 			"KEY is that of its _metadata: CLUSTER/checkpoints/NUMBER/_metadata. The object store is the one of a node's settings.",
 		Args: exactArgs(1, "the key of a checkpoint's _metadata"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := loadConfig(cmd.Flags(), environ, nodeSettings())
+			c, err := loadAndWarn(cmd, environ)
 			if err != nil {
 				return err
 			}

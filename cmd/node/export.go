@@ -59,7 +59,7 @@ written, and the exit code is 3.`,
 		Example: `  keelstate-node export --from s3://backups/prod/CLUSTER/checkpoints/42 shop --file shop.jsonl.gz
   keelstate-node export --from /mnt/n1 --from /mnt/n2 shop | keelctl import - shop-restored`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := loadConfig(cmd.Flags(), environ, nodeSettings())
+			c, err := loadAndWarn(cmd, environ)
 			if err != nil {
 				return err
 			}

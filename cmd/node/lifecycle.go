@@ -70,6 +70,9 @@ func runNode(ctx context.Context, c *config, stderr io.Writer) error {
 // what was started is stopped again.
 func start(c *config, log *slog.Logger) (_ *process, err error) {
 	bridgeGRPCLog(log)
+	for _, w := range c.warnings {
+		log.Warn(w)
+	}
 	limits := proclimits.Read()
 	if err := c.fitLimits(limits, log); err != nil {
 		return nil, err

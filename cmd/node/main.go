@@ -13,6 +13,7 @@ import (
 
 	"github.com/keelstate/keelstate/cluster"
 	"github.com/keelstate/keelstate/cmd/internal/cliout"
+	"github.com/keelstate/keelstate/cmd/internal/unheeded"
 	"github.com/keelstate/keelstate/internal/base"
 )
 
@@ -62,7 +63,7 @@ func asDiskError(err error, dir string) error {
 
 // run is main with its surroundings passed in; it returns the exit code.
 func run(args, environ []string, stdout, stderr io.Writer) int {
-	root := newRoot(environ)
+	root := newRoot(args, environ)
 	root.SetArgs(append([]string{}, args...)) // nil would mean those of the process
 	root.SetOut(stdout)
 	root.SetErr(stderr)
@@ -94,7 +95,7 @@ func run(args, environ []string, stdout, stderr io.Writer) int {
 	return exitFailed
 }
 
-func newRoot(environ []string) *cobra.Command {
+func newRoot(args, environ []string) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "keelstate-node",
 		Short: "One node of a Keelstate cluster",
@@ -114,11 +115,17 @@ it part of a cluster.`,
 		Args:          noArgs,
 		SilenceErrors: true,
 		SilenceUsage:  true,
+		PersistentPreRun: func(cmd *cobra.Command, _ []string) {
+			if cmd.HasParent() && !cmd.DisableFlagParsing { // the node itself logs them
+				warn(cmd, unheeded.Flags(cmd.Flags(), args))
+			}
+		},
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			c, err := loadConfig(cmd.Flags(), environ, nodeSettings())
 			if err != nil {
 				return err
 			}
+			c.warnings = append(c.warnings, unheeded.Flags(cmd.Flags(), args)...)
 			return runNode(cmd.Context(), c, cmd.ErrOrStderr())
 		},
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"math"
 	"net"
 	"slices"
@@ -20,6 +21,8 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/keelstate/keelstate/cluster"
+	"github.com/keelstate/keelstate/cmd/internal/cliout"
+	"github.com/keelstate/keelstate/cmd/internal/unheeded"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/net/hostport"
 )
@@ -70,6 +73,8 @@ type config struct {
 	values, origins map[string]string
 	// ignored are environment variables with our prefix that are no settings.
 	ignored []string
+	// warnings describe what was given and has no effect, probably by mistake.
+	warnings []string
 }
 
 func text(f func(*config) *string) func(*config, string) error {
@@ -326,6 +331,10 @@ func loadConfig(flags *pflag.FlagSet, environ []string, settings []setting) (*co
 				converted[s.name] = v
 			}
 		}
+		if text, _ := fileText(&written); value == "" && inFile && text != "" {
+			// Often that is a shell variable that is not set.
+			c.warnings = append(c.warnings, fmt.Sprintf("%s in %s is ignored: the %s is empty", s.name, path, origin))
+		}
 		c.values[s.name], c.origins[s.name] = value, origin
 		if value == "" && origin == "default" {
 			continue
@@ -341,6 +350,21 @@ func loadConfig(flags *pflag.FlagSet, environ []string, settings []setting) (*co
 		c.keepConvertedNames(converted)
 	}
 	return c, nil
+}
+
+// loadAndWarn is loadConfig for a command that has no log to put the warnings in.
+func loadAndWarn(cmd *cobra.Command, environ []string) (*config, error) {
+	c, err := loadConfig(cmd.Flags(), environ, nodeSettings())
+	if err == nil {
+		warn(cmd, c.warnings)
+	}
+	return c, err
+}
+
+func warn(cmd *cobra.Command, warnings []string) {
+	for _, w := range warnings {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", cliout.Escape(w))
+	}
 }
 
 // loadEnv reads our variables. Others with our prefix are remembered, not
@@ -365,6 +389,7 @@ func (c *config) loadEnv(environ []string, settings []setting) (*koanf.Koanf, st
 		},
 	}), nil)
 	sort.Strings(c.ignored)
+	c.warnings = unheeded.Variables(environ, append(slices.Sorted(maps.Keys(names)), envPrefix+"CONFIG"))
 	return k, path, err
 }
 
@@ -419,7 +444,7 @@ func newConfigCommand(environ []string) *cobra.Command {
 		Short: "Print every setting, its value and where it comes from",
 		Args:  noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := loadConfig(cmd.Flags(), environ, nodeSettings())
+			c, err := loadAndWarn(cmd, environ)
 			if err != nil {
 				return err
 			}

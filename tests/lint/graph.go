@@ -170,6 +170,7 @@ func mayImport() map[string][]string {
 		"internal/net/connlimit":          {},
 		"internal/net/audit":              {"internal/net/certs"},
 		"cmd/internal/cliout":             {},
+		"cmd/internal/unheeded":           {},
 		"tests/ci":                        {"tests/ci"},
 		"tests/crashtest":                 {"client", "api"},
 		"tests/lint":                      {},
