@@ -39,8 +39,9 @@ To get the data back, restore an earlier checkpoint into a new cluster.`,
 			if err != nil {
 				return err
 			}
+			noQuorum := a.warnOfOutage(cmd.Context())
 			if dry {
-				return a.printOne("DropPlan", plan.record())
+				return a.printOne("DropPlan", append(plan.record(), noQuorum))
 			}
 			a.prose("%s", plan)
 			name := args[0] + "/" + args[1]

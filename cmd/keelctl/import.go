@@ -131,13 +131,16 @@ func (a *app) runImport(cmd *cobra.Command, path string, o *importFlags) error {
 	defer func() { _ = in.Close() }()
 	start, started := a.starting(ctx)
 	defer started()
-	if a.client, err = keel.Open(start, a.endpoints, keel.WithCertsDir(a.certsDir), keel.WithOneSession()); err != nil {
+	if _, err = a.connect(start, keel.WithOneSession()); err != nil {
 		return err
 	}
 	if err := a.client.Ready(start); err != nil {
 		return err
 	}
 	im, began := &o.importer, time.Now()
+	if im.DryRun {
+		a.warnOfOutage(ctx)
+	}
 	note, stop := a.showProgress("importing", func() (meter, int64) {
 		return bytesMeter(in.read.Load(), in.size), im.Imported.Load() + im.Skipped.Load()
 	})

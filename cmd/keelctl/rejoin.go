@@ -31,6 +31,7 @@ current directory keeps it; to rebuild that node, empty it and use keelctl node 
 			if err := rejoin(true); err != nil {
 				return err
 			}
+			a.warnOfOutage(cmd.Context())
 			if dry {
 				return a.printOne("RejoinPlan", out)
 			}

@@ -64,6 +64,9 @@ func (a *app) rescale(cmd *cobra.Command, req *keelstatepb.RescaleRequest, f res
 	if err := send(true); err != nil {
 		return err
 	}
+	if o := a.findOutage(cmd.Context()); o.warning != "" {
+		plan.Warnings = append(plan.Warnings, o.warning)
+	}
 	if f.dryRun {
 		return a.printOne("RescalePlan", rescaleRecord(req, plan, &keelstatepb.Operation{Phase: "planned"}))
 	}
@@ -196,6 +199,7 @@ func (a *app) abortOperation(cmd *cobra.Command, id string, f rescaleFlags) erro
 		return err
 	}
 	if f.dryRun {
+		a.warnOfOutage(cmd.Context())
 		return a.printOne("Operation", operationRecord(op))
 	}
 	if op, err = a.awaitOperation(cmd, op, f.wait); err != nil {

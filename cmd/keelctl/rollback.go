@@ -95,6 +95,7 @@ func (a *app) startRollback(ctx context.Context, req *keelstatepb.RollBackReques
 }
 
 func (a *app) planRollback(ctx context.Context, req *keelstatepb.RollBackRequest) error {
+	whole := ctx
 	ctx, cancel := a.bounded(ctx)
 	defer cancel()
 	plan, err := a.startRollback(ctx, req)
@@ -110,7 +111,8 @@ func (a *app) planRollback(ctx context.Context, req *keelstatepb.RollBackRequest
 	}
 	return a.printOne("RollbackPlan", append(rollbackRecord(plan), record{
 		{Name: "keyspaces", Value: append([]string{}, plan.GetKeyspaces()...)},
-		{Name: "nonKeyedStates", Value: append([]string{}, plan.GetNonKeyedStates()...)}}...))
+		{Name: "nonKeyedStates", Value: append([]string{}, plan.GetNonKeyedStates()...)},
+		a.warnOfOutage(whole)}...))
 }
 
 func (a *app) abortRollback(ctx context.Context) error {
@@ -136,6 +138,7 @@ func (a *app) rollBack(ctx context.Context, req *keelstatepb.RollBackRequest, lo
 	if err != nil {
 		return err
 	}
+	a.warnOfOutage(ctx)
 	f := follower[*keelstatepb.Rollback]{app: a, bound: look, name: fmt.Sprintf("rollback to checkpoint %d", first.GetNumber()),
 		line: rollbackProgress, meter: rollbackMeter, ended: (*keelstatepb.Rollback).GetEnded,
 		look: func(ctx context.Context, r *keelstatepb.Rollback) (*keelstatepb.Rollback, error) {

@@ -17,6 +17,7 @@ import (
 
 	keel "github.com/keelstate/keelstate/client"
 	"github.com/keelstate/keelstate/cmd/internal/cliout"
+	"github.com/keelstate/keelstate/cmd/internal/unheeded"
 )
 
 const (
@@ -29,6 +30,8 @@ type environment struct {
 	stdin          io.Reader
 	stdout, stderr io.Writer
 	getenv         func(string) (string, bool)
+	// environ is searched for misspelt variables.
+	environ []string
 	// patience bounds what is asked of the cluster beside the command itself; 0 is
 	// defaultPatience, which is that of somebody who waits at a prompt.
 	patience time.Duration
@@ -60,6 +63,10 @@ type app struct {
 	settled   bool         // output is the one asked for, and valid
 	client    *keel.Client // opened by the first use
 	root      *cobra.Command
+	args      []string
+	running   *cobra.Command // the command of args, once its flags are settled
+	// twoClusters is the refusal of the endpoints, which stands for the whole run.
+	twoClusters error
 
 	// startTimeout is --timeout as it was set; long commands then lift timeout.
 	startTimeout time.Duration
@@ -67,7 +74,7 @@ type app struct {
 
 // run runs one command line and returns its exit code.
 func run(ctx context.Context, args []string, env environment) int {
-	a := &app{environment: env}
+	a := &app{environment: env, args: args}
 	root := a.command()
 	root.SetArgs(args)
 	root.SetOut(env.stdout)
@@ -191,7 +198,8 @@ func (a *app) settle(cmd *cobra.Command) error {
 	if !cliout.Valid(a.output) && a.output != rawFormat {
 		return usage(fmt.Errorf("--output: %q is none of table, wide, json, yaml, jsonl, raw", a.output))
 	}
-	a.settled, a.startTimeout = true, a.timeout
+	a.settled, a.startTimeout, a.running = true, a.timeout, cmd
+	a.warnOfUnheeded(cmd)
 	if err := notNegative(cmd); err != nil || a.timeout < 0 { // the latter from the environment
 		return usage(cmp.Or(err, errors.New("--timeout: must not be negative")))
 	}
@@ -199,6 +207,22 @@ func (a *app) settle(cmd *cobra.Command) error {
 		return err
 	}
 	return usage(cmd.ValidateFlagGroups())
+}
+
+// warnOfUnheeded names the flags and variables that were given and have no effect.
+func (a *app) warnOfUnheeded(cmd *cobra.Command) {
+	var variables []string
+	for _, s := range settings {
+		if s.env != "" {
+			variables = append(variables, s.env)
+		}
+	}
+	if cmd.DisableFlagParsing { // a completion
+		return
+	}
+	for _, w := range append(unheeded.Flags(cmd.Flags(), a.args), unheeded.Variables(a.environ, variables)...) {
+		a.prose("warning: %s", w)
+	}
 }
 
 // notNegative refuses durations below zero, which would count as none given.
@@ -241,10 +265,16 @@ func (a *app) origin(cmd *cobra.Command, s setting) string {
 	return originDefault
 }
 
-// connect opens the client once.
-func (a *app) connect(ctx context.Context) (*keel.Client, error) {
+// connect opens the client once; opts count only then.
+func (a *app) connect(ctx context.Context, opts ...keel.Option) (*keel.Client, error) {
 	if a.client == nil {
-		c, err := keel.Open(ctx, a.endpoints, keel.WithCertsDir(a.certsDir))
+		if a.twoClusters == nil {
+			a.twoClusters = a.requireOneCluster(ctx)
+		}
+		if a.twoClusters != nil {
+			return nil, a.twoClusters
+		}
+		c, err := keel.Open(ctx, a.endpoints, append(opts, keel.WithCertsDir(a.certsDir))...)
 		if err != nil {
 			return nil, err
 		}

@@ -65,6 +65,7 @@ build. It cannot be undone, and it is safe to repeat.`,
 			if err := finalize(true); err != nil {
 				return err
 			}
+			a.warnOfOutage(cmd.Context())
 			if dry || st.GetClusterVersion() >= st.GetTargetVersion() {
 				return a.printOne("UpgradeStatus", upgradeRecord(st))
 			}
