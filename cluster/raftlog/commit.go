@@ -66,8 +66,15 @@ func (l *Log) runCommitter() {
 		case <-l.queue.wake:
 		case <-mark.C:
 			l.writeMark()
+		case chore := <-l.chores:
+			chore()
 		}
 		for {
+			select { // under load this loop never ends
+			case chore := <-l.chores:
+				chore()
+			default:
+			}
 			var closed bool
 			l.gather()
 			c.ops, closed = l.queue.take(c.ops[:0])
@@ -105,7 +112,7 @@ func (l *Log) finish() {
 		_ = l.trim()
 	}
 	if l.Err() == nil && l.commit.unitPos > 0 {
-		if err := l.commit.active.file.SyncData(); err != nil {
+		if err := l.commit.active.file().SyncData(); err != nil {
 			_ = l.fail("syncing "+l.commit.active.path, err)
 		}
 	}
@@ -210,7 +217,7 @@ func (l *Log) writeAndSync(data []byte, records int) error {
 		if err := failpoint.Err("raftlog.append.before-write"); err != nil {
 			return err
 		}
-		_, err := c.active.file.WriteAt(data, off)
+		_, err := c.active.file().WriteAt(data, off)
 		return err
 	})
 	if err != nil {
@@ -220,7 +227,7 @@ func (l *Log) writeAndSync(data []byte, records int) error {
 		return err
 	}
 	if err = failpoint.Err("raftlog.append.before-sync"); err == nil {
-		err = c.active.file.SyncData()
+		err = c.active.file().SyncData()
 	}
 	if err != nil {
 		return l.fail("syncing "+c.active.path, err)
@@ -245,7 +252,7 @@ func (l *Log) fillAhead(end int64, batch int) error {
 		return nil
 	}
 	c.filled = end + n
-	_, err := c.active.file.WriteAt(zeros[:n], end)
+	_, err := c.active.file().WriteAt(zeros[:n], end)
 	if err != nil && !errors.Is(err, syscall.ENOSPC) { // records may still fit where zeros do not
 		return l.fail(fmt.Sprintf("filling %s ahead from %d", c.active.path, end), err)
 	}
@@ -258,7 +265,7 @@ func (l *Log) trim() error {
 	if c.filled <= c.active.size.Load() {
 		return nil
 	}
-	if err := c.active.file.Truncate(c.active.size.Load()); err != nil {
+	if err := c.active.file().Truncate(c.active.size.Load()); err != nil {
 		return l.fail("trimming "+c.active.path, err)
 	}
 	c.filled = 0
@@ -278,7 +285,7 @@ func (l *Log) writeMark() {
 	defer l.inflight.Store(0)
 	off := c.active.size.Load()
 	failpoint.Hit("raftlog.mark.before-write")
-	if _, err := c.active.file.WriteAt(b, off); errors.Is(err, syscall.ENOSPC) {
+	if _, err := c.active.file().WriteAt(b, off); errors.Is(err, syscall.ENOSPC) {
 		return // the next batch waits for space; a mark proves only what is there
 	} else if err != nil {
 		_ = l.fail(fmt.Sprintf("writing a mark to %s at %d", c.active.path, off), err)
@@ -326,11 +333,11 @@ func (l *Log) roll() error {
 		return err
 	}
 	failpoint.Hit("raftlog.rotate.before-seal")
-	if err := l.withSpace("sealing "+old.path, func() error { _, err := old.file.WriteAt(seal, old.size.Load()); return err }); err != nil {
+	if err := l.withSpace("sealing "+old.path, func() error { _, err := old.file().WriteAt(seal, old.size.Load()); return err }); err != nil {
 		return err
 	}
 	failpoint.Hit("raftlog.rotate.before-seal-sync")
-	if err := old.file.SyncData(); err != nil {
+	if err := old.file().SyncData(); err != nil {
 		return l.fail("syncing "+old.path, err)
 	}
 	failpoint.Hit("raftlog.rotate.sealed")

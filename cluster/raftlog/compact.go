@@ -3,6 +3,7 @@ package raftlog
 import (
 	"encoding/binary"
 	"errors"
+	"io/fs"
 
 	"github.com/hashicorp/raft"
 
@@ -63,6 +64,8 @@ func (l *Log) compactOnce() bool {
 // removeOldest deletes a segment without live entries. The directory is synced
 // each time, so that a crash never leaves a gap between segments.
 func (l *Log) removeOldest(s *segment) bool {
+	l.naming <- struct{}{}
+	defer func() { <-l.naming }()
 	l.mu.Lock()
 	if len(l.mu.segments) < 2 || l.mu.segments[0] != s {
 		l.mu.Unlock()
@@ -77,7 +80,7 @@ func (l *Log) removeOldest(s *segment) bool {
 	if err == nil {
 		err = l.opt.FS.SyncDir(l.dir)
 	}
-	if err == nil {
+	if err == nil || errors.Is(err, fs.ErrNotExist) { // somebody else has deleted it (RL12)
 		err = s.release()
 	}
 	if err != nil {

@@ -40,4 +40,6 @@
 //	RL11 A write that a full disk refuses (ENOSPC, at the write and not at its
 //	     fsync) waits and is tried again at the same place: nothing of it was
 //	     promised. Meanwhile OldestPendingSync grows. Open does not wait.
+//	RL12 After Restore, the directory holds the log that is open and no other
+//	     segment, whatever was deleted or replaced in it.
 package raftlog

@@ -109,7 +109,7 @@ func (g *GroupLog) GetLog(i uint64, out *raft.Log) error {
 // readEntry reads and checks one entry and returns its bytes.
 func (g *GroupLog) readEntry(seg *segment, s slot, i uint64, out *raft.Log) ([]byte, error) {
 	b := make([]byte, s.len)
-	if _, err := seg.file.ReadAt(b, int64(s.off)); err != nil {
+	if _, err := seg.file().ReadAt(b, int64(s.off)); err != nil {
 		return nil, g.damaged(seg, fmt.Errorf("reading entry %d of %s at %s offset %d: %w: %w", i, g.id, seg.path, s.off, base.ErrCorrupt, err))
 	}
 	err := decodeEntry(b, g.salt, out)

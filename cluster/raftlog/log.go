@@ -117,7 +117,7 @@ type Log struct {
 	opt   Options
 	ident logID
 	fresh bool
-	lock  io.Closer
+	lock  atomic.Pointer[io.Closer]
 
 	cacheShare atomic.Int64 // cache budget of one group in bytes
 	failure    atomic.Pointer[failure]
@@ -134,6 +134,10 @@ type Log struct {
 	stop   chan struct{} // closed by Close when the committer has ended
 	// closing is closed by Close before that: no write waits for space any more.
 	closing chan struct{}
+	// chores are run by the committer between two batches.
+	chores chan func()
+	// naming holds one token for who removes a segment or restores any.
+	naming chan struct{}
 	// running says that the committer runs; before, Open waits for nothing.
 	running bool
 	wg      sync.WaitGroup
@@ -163,14 +167,15 @@ func Open(dir string, opt Options) (*Log, error) {
 		return nil, fmt.Errorf("opening the raft log: %w", err)
 	}
 	l := &Log{
-		dir: dir, opt: opt, lock: lock, base: time.Now(),
+		dir: dir, opt: opt, base: time.Now(), chores: make(chan func()), naming: make(chan struct{}, 1),
 		kick: make(chan struct{}, 1), stop: make(chan struct{}), closing: make(chan struct{}),
 	}
+	l.lock.Store(&lock)
 	l.mu.groups = map[base.GroupID]*GroupLog{}
 	l.queue.wake = make(chan struct{}, 1)
 	if err := l.recover(); err != nil {
 		for _, s := range l.mu.segments {
-			err = errors.Join(err, s.file.Close())
+			err = errors.Join(err, s.file().Close())
 		}
 		return nil, errors.Join(fmt.Errorf("recovering the raft log in %s: %w", dir, err), lock.Close())
 	}
@@ -199,7 +204,7 @@ func (l *Log) Close() error {
 	for _, s := range segments {
 		errs = append(errs, s.release())
 	}
-	errs = append(errs, l.lock.Close())
+	errs = append(errs, (*l.lock.Load()).Close())
 	return errors.Join(errs...)
 }
 

@@ -92,13 +92,13 @@ func (l *Log) openSegments(sc *scan) error {
 // mendTail cuts a torn tail off and writes the last unit once more (RL5).
 func mendTail(s *segment, in *scannedSegment) error {
 	failpoint.Hit("raftlog.recover.before-mend")
-	_, err := s.file.WriteAt(in.unit, in.unitOff)
+	_, err := s.file().WriteAt(in.unit, in.unitOff)
 	if err == nil && in.fileSize > in.end {
-		err = s.file.Truncate(in.end)
+		err = s.file().Truncate(in.end)
 	}
 	failpoint.Hit("raftlog.recover.before-sync")
 	if err == nil {
-		err = s.file.Sync()
+		err = s.file().Sync()
 	}
 	if err != nil {
 		return fmt.Errorf("making the tail of %s durable: %w", s.path, errors.Join(err))

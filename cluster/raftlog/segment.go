@@ -29,10 +29,10 @@ func parseSegmentName(name string) (uint32, bool) {
 
 // segment is one file of the log.
 type segment struct {
-	id   uint32
-	path string
-	file vfs.File
-	salt uint32 // of record headers
+	id    uint32
+	path  string
+	files fileChain
+	salt  uint32 // of record headers
 
 	// size is where the next record goes. Owned by the committer; others read
 	// it only of segments that are no longer active.
@@ -48,16 +48,19 @@ type segment struct {
 }
 
 func newSegment(dir string, id uint32, ident logID, f vfs.File) *segment {
-	s := &segment{id: id, path: filepath.Join(dir, segmentName(id)), file: f, salt: ident.salt(uint64(id))}
+	s := &segment{id: id, path: filepath.Join(dir, segmentName(id)), salt: ident.salt(uint64(id))}
+	s.files.push(f)
 	s.refs.Store(1)
 	return s
 }
+
+func (s *segment) file() vfs.File { return s.files.newest.Load().File }
 
 func (s *segment) acquire() { s.refs.Add(1) }
 
 func (s *segment) release() error {
 	if s.refs.Add(-1) == 0 {
-		return s.file.Close()
+		return s.files.close()
 	}
 	return nil
 }

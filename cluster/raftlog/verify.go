@@ -55,7 +55,7 @@ func (g *GroupLog) verifyEntry(i uint64) (int64, error) {
 		}
 		var e raft.Log
 		b := make([]byte, s.len)
-		_, err := seg.file.ReadAt(b, int64(s.off))
+		_, err := seg.file().ReadAt(b, int64(s.off))
 		if err == nil {
 			err = decodeEntry(b, g.salt, &e)
 		}
