@@ -55,7 +55,8 @@ the one with its newest log.
 A directory is read to the end of its Raft log, whose last writes may never have been
 acknowledged. It cannot know of writes that other nodes committed without it. If it
 lacks key groups, they are listed and nothing is written. With --partial the rest is
-written, and the exit code is 3.`,
+written, and the exit code is 3. --partial also reads the stores of a directory that has
+lost its Raft log, up to their last flush.`,
 		Example: `  keelstate-node export --from s3://backups/prod/CLUSTER/checkpoints/42 shop --file shop.jsonl.gz
   keelstate-node export --from /mnt/n1 --from /mnt/n2 shop | keelctl import - shop-restored`,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -77,7 +78,7 @@ written, and the exit code is 3.`,
 	f.StringArrayVar(&o.from, "from", nil, "checkpoint, savepoint or data directory (required)")
 	f.StringVar(&o.file, "file", "-", "file to write, compressed if it ends in .gz; - for stdout")
 	f.BoolVar(&o.overwrite, "overwrite", false, "replace an existing file")
-	f.BoolVar(&o.partial, "partial", false, "export directories that lack key groups, and exit with 3")
+	f.BoolVar(&o.partial, "partial", false, "export directories that lack key groups or their Raft log, and exit with 3")
 	f.BoolVar(&o.keepExpired, "keep-expired", false, "keep values whose TTL ran out after the source was written")
 	f.StringVar(&o.workDir, "work-dir", "", "directory with room for a temporary copy of the source (default: $TMPDIR, or /tmp)")
 	register(f, objectStoreSettings())
@@ -119,7 +120,7 @@ func exportDriver(name string) (engine.Driver, error) {
 }
 
 func (o *exportFlags) run(ctx context.Context, source exportSource, names []string, stdout, stderr io.Writer) (err error) {
-	options := cluster.OfflineOptions{Driver: exportDriver}
+	options := cluster.OfflineOptions{Driver: exportDriver, WithoutLog: o.partial}
 	if !o.keepExpired {
 		options.NowMs = uint64(time.Now().UnixMilli())
 	}
@@ -146,7 +147,7 @@ func (o *exportFlags) run(ctx context.Context, source exportSource, names []stri
 	for _, note := range ex.Notes() {
 		fmt.Fprintln(stderr, "note:", cliout.Escape(note))
 	}
-	if ex.Total.Load() > 0 { // broadcast and operator state has no key groups
+	if ex.Total.Load() > 0 || r.OldMetadata { // broadcast and operator state has no key groups
 		ex.Lacks = reportGaps(stderr, r)
 	}
 	if ex.Lacks != "" && !o.partial {

@@ -13,15 +13,8 @@ import (
 
 // choose gives each key group to a replica, or to the gaps (OF2, OF3).
 func (r *Reader) choose(v *meta.View, replicas []*replica) error {
-	owners := make([]*replica, r.KeyGroups)
-	for _, rep := range newestOfEachShard(v, replicas) {
-		// Every split and merge raises the epoch of the key groups that it moves.
-		for g := rep.rng.Lo; g < rep.rng.Hi && int(g) < len(owners); g++ {
-			if owners[g] == nil || rep.epoch > owners[g].epoch {
-				owners[g] = rep
-			}
-		}
-	}
+	r.KeyGroups = v.Cluster().KeyGroups
+	owners := r.owners(v.Cluster().Incarnation, replicas)
 	shards := slices.SortedFunc(slices.Values(v.Shards()), func(a, b *meta.Shard) int { return a.Lo - b.Lo })
 	used, alone := map[*replica]bool{}, len(v.Nodes()) == 1
 	for _, s := range shards {
@@ -47,14 +40,29 @@ func (r *Reader) choose(v *meta.View, replicas []*replica) error {
 	return nil
 }
 
+// owners returns the replica that has each key group, or nil.
+func (r *Reader) owners(incarnation base.Incarnation, replicas []*replica) []*replica {
+	owners := make([]*replica, r.KeyGroups)
+	for _, rep := range newestOfEachShard(incarnation, replicas) {
+		// Every split and merge raises the epoch of the key groups that it moves.
+		for g := rep.rng.Lo; g < rep.rng.Hi && int(g) < len(owners); g++ {
+			if owners[g] == nil || rep.epoch > owners[g].epoch {
+				owners[g] = rep
+			}
+		}
+	}
+	return owners
+}
+
 // newestOfEachShard returns, in the order of their ids, the replicas that would win an election.
-func newestOfEachShard(v *meta.View, replicas []*replica) (out []*replica) {
+func newestOfEachShard(incarnation base.Incarnation, replicas []*replica) (out []*replica) {
 	newest := map[base.GroupID]*replica{}
 	for _, rep := range replicas {
-		if rep.err != nil || rep.machine.Header().Incarnation != v.Cluster().Incarnation {
+		if rep.err != nil || rep.machine.Header().Incarnation != incarnation {
 			continue
 		}
-		if best := newest[rep.id]; best == nil || rep.newest.compare(best.newest) > 0 {
+		if best := newest[rep.id]; best == nil || rep.newest.compare(best.newest) > 0 ||
+			rep.newest == best.newest && best.withoutLog {
 			newest[rep.id] = rep
 		}
 	}
@@ -92,6 +100,8 @@ func whyMissing(v *meta.View, s *meta.Shard, replicas []*replica) string {
 // whyStale says what shows that a replica lacks writes of the shard, or nothing.
 func whyStale(s *meta.Shard, rep *replica) string {
 	switch self := s.On(rep.node.Node); {
+	case rep.withoutLog:
+		return rep.lacksLog()
 	case rep.epoch < s.Epoch:
 		return fmt.Sprintf("%s; the replica of %s has missed a split or merge", holders(s), rep.node.Node)
 	case rep.epoch == s.Epoch && (self == nil || self.Role != meta.RoleVoter):

@@ -13,6 +13,8 @@ import (
 	"strconv"
 	"syscall"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster/internal/ancestry"
 	"github.com/keelstate/keelstate/cluster/internal/handover"
@@ -42,8 +44,11 @@ type Directory struct {
 type node struct {
 	Directory
 	reader *Reader
-	log    *raftlog.Log
-	view   *meta.View
+	// log is nil if it is lost.
+	log  *raftlog.Log
+	view *meta.View
+	// oldMetadata says that view lacks what the log had.
+	oldMetadata bool
 	// newest is the position of the last entry of its metadata.
 	newest position
 	// replicas are those opened so far; splits are the copies that their logs made for children.
@@ -96,10 +101,15 @@ func OpenDirectories(ctx context.Context, dirs []Directory, convert Convert, o O
 		}
 		nodes = append(nodes, n)
 	}
-	v := slices.MaxFunc(nodes, func(a, b *node) int {
+	current := slices.DeleteFunc(slices.Clone(nodes), func(n *node) bool { return n.oldMetadata })
+	old := len(current) == 0
+	if old {
+		current = nodes
+	}
+	v := slices.MaxFunc(current, func(a, b *node) int {
 		return cmp.Or(cmp.Compare(a.recovered(), b.recovered()), a.newest.compare(b.newest))
 	}).view
-	if err := readable(v); err != nil {
+	if err := readable(v); err != nil && !old {
 		return nil, err
 	}
 	var replicas []*replica
@@ -111,12 +121,19 @@ func OpenDirectories(ctx context.Context, dirs []Directory, convert Convert, o O
 			return nil, fmt.Errorf("%s: shard %s: %w", rep.node.Path, rep.id, rep.err)
 		}
 	}
-	r.KeyGroups = v.Cluster().KeyGroups
-	if err := r.choose(v, replicas); err != nil {
+	if old {
+		v, err = r.chooseByStores(v, replicas)
+	} else {
+		err = r.choose(v, replicas)
+	}
+	if err != nil {
 		return nil, err
 	}
 	if err := errors.Join(r.declare(v.States(), convert), r.declareUnknown(v)); err != nil {
 		return nil, err
+	}
+	if v.Cluster() == nil {
+		return r, nil
 	}
 	return r, r.readNonKeyed(nonkeyed.Sections(v))
 }
@@ -136,7 +153,11 @@ func isDamage(err error) bool {
 }
 
 func readable(v *meta.View) error {
-	if v.Cluster() == nil || v.FoundingUnderWay() {
+	if v.Cluster() == nil {
+		return fmt.Errorf("the node has no metadata: it stopped before its cluster was initialized, "+
+			"or has lost its Raft log; %s: %w", withoutLogHint, base.ErrDamaged)
+	}
+	if v.FoundingUnderWay() {
 		return fmt.Errorf("the node stopped before it had the metadata of an initialized cluster: %w", base.ErrDamaged)
 	}
 	if op := v.RunningRollback(); op != nil && op.Phase != meta.PhaseRollbackPrepare && op.Phase != meta.PhaseRollbackFence {
@@ -146,12 +167,33 @@ func readable(v *meta.View) error {
 }
 
 // open reads the Raft log and the metadata.
-func (n *node) open() (err error) {
+func (n *node) open() error {
+	err := n.openLog()
+	if err == nil {
+		err = n.readMetadata(n.SystemGeneration, n.log.Group(base.SystemGroup))
+	}
+	switch {
+	case err != nil && !isDamage(err), err == nil && n.view.Cluster() != nil:
+		return err
+	case n.reader.opts.WithoutLog:
+		if err != nil {
+			n.reader.Notes = append(n.reader.Notes, withoutRebuilding(err).Error())
+		}
+		return n.readOldMetadata()
+	case err != nil:
+		return fmt.Errorf("%w; %s", err, withoutLogHint)
+	}
+	return nil
+}
+
+const withoutLogHint = "if the log is lost for good, --partial exports what the stores hold without it"
+
+func (n *node) openLog() error {
 	options := raftlog.Options{CacheBytes: -1, PreallocateBytes: -1}
 	if boots, err := ancestry.Load(vfs.OS, n.Path); err == nil && boots.Log == n.RaftLog {
 		options.Seal = raftlog.Seal{Log: boots.Log, Sequence: boots.Own.Head().LogSequence}
 	}
-	logDir, systemDir := n.reader.newDir(), n.reader.newDir()
+	logDir := n.reader.newDir()
 	source := filepath.Join(n.Path, "raftlog")
 	if entries, err := os.ReadDir(source); errors.Is(err, fs.ErrNotExist) || err == nil && !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return !e.IsDir() }) {
 		return fmt.Errorf("its Raft log directory %s is missing or empty, and acknowledged writes may be only there; "+
@@ -160,18 +202,33 @@ func (n *node) open() (err error) {
 	if err := copyFiles(logDir, source); err != nil {
 		return err
 	}
-	if n.log, err = raftlog.Open(logDir, options); err != nil {
+	log, err := raftlog.Open(logDir, options)
+	if err != nil {
 		return err
 	}
-	n.reader.close = append(n.reader.close, n.log.Close)
-	if n.log.ID() != n.RaftLog {
+	n.reader.close = append(n.reader.close, log.Close)
+	if log.ID() != n.RaftLog {
 		return fmt.Errorf("%s lacks its Raft log, or holds that of another node; put the node's own there: %w", source, base.ErrDamaged)
 	}
-	if err := copyFiles(systemDir, filepath.Join(n.Path, "system", strconv.FormatUint(n.SystemGeneration, 10))); err != nil {
+	n.log = log
+	return nil
+}
+
+func (n *node) readMetadata(generation uint64, log raft.LogStore) (err error) {
+	dir := n.reader.newDir()
+	if err := copyFiles(dir, filepath.Join(n.Path, "system", strconv.FormatUint(generation, 10))); err != nil {
 		return err
 	}
-	n.view, n.newest.term, n.newest.index, err = system.ReadStopped(systemDir, n.log.Group(base.SystemGroup))
+	n.view, n.newest.term, n.newest.index, err = system.ReadStopped(dir, log)
 	return err
+}
+
+// logOf describes a shard's part of the log.
+func (n *node) logOf(id base.GroupID) (st raftlog.GroupState, known bool) {
+	if n.log == nil {
+		return st, false
+	}
+	return n.log.Group(id).State()
 }
 
 // copyFiles copies a directory tree. One that is missing is empty.
@@ -198,7 +255,7 @@ func (n *node) shardDir(id base.GroupID) string {
 // replicas that have not started.
 func (n *node) openReplicas(ctx context.Context, v *meta.View) (all []*replica) {
 	for _, id := range slices.Sorted(maps.Keys(n.Replicas)) {
-		if st, _ := n.log.Group(id).State(); !st.Tombstoned {
+		if st, _ := n.logOf(id); !st.Tombstoned {
 			all = append(all, n.replica(ctx, id))
 		}
 	}

@@ -29,6 +29,8 @@ type Options struct {
 	Driver func(name string) (engine.Driver, error)
 	// NowMs is the time at which TTLs are judged, if it is later than a shard's clock.
 	NowMs uint64
+	// WithoutLog reads the stores of a directory whose Raft log is lost, instead of refusing it.
+	WithoutLog bool
 }
 
 // Gap is key groups that a source lacks.
@@ -47,6 +49,8 @@ type Reader struct {
 	Gaps      []Gap
 	// Notes say what the source is, and what it cannot know.
 	Notes []string
+	// OldMetadata says that the declarations and NonKeyed are old or incomplete.
+	OldMetadata bool
 	// Expired says that Each has left out values that expired after the source was written.
 	Expired bool
 

@@ -41,6 +41,8 @@ type replica struct {
 	newest  position
 	// replayed counts the log entries that its store did not have.
 	replayed int
+	// withoutLog says that it has only what its store or snapshot had.
+	withoutLog bool
 	// parent is set if it is the upper half of that shard at a split.
 	parent base.GroupID
 }
@@ -74,10 +76,14 @@ func (n *node) child(id base.GroupID, at int, kept string) *replica {
 }
 
 func (r *replica) open(ctx context.Context) error {
-	if why, err := os.ReadFile(filepath.Join(r.dir, "DAMAGED")); err == nil {
+	st, known := r.node.logOf(r.id)
+	gone := !known || st.Generation != r.node.Replicas[r.id]
+	r.withoutLog = gone && r.node.reader.opts.WithoutLog
+	// A node that starts without the log sets the mark for that alone. Checksums find other damage.
+	if why, err := os.ReadFile(filepath.Join(r.dir, "DAMAGED")); err == nil && !r.withoutLog {
 		return fmt.Errorf("%s: %w", strings.TrimSpace(string(why)), base.ErrDamaged)
 	}
-	if st, known := r.node.log.Group(r.id).State(); !known || st.Generation != r.node.Replicas[r.id] {
+	if gone && !r.withoutLog {
 		return fmt.Errorf("its Raft log is gone: %w", base.ErrDamaged)
 	}
 	manifest, snapshotIndex, files, err := r.node.Snapshot(r.dir)
@@ -96,12 +102,14 @@ func (r *replica) open(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	applied, _ := r.machine.Applied()
-	if last, _ := r.node.log.Group(r.id).LastIndex(); applied > last && (manifest == nil || applied > manifest.Index) {
-		return fmt.Errorf("its store has applied entry %d, and its log ends at %d: %w", applied, last, base.ErrDamaged)
-	}
-	if err := r.replay(ctx, max(applied, snapshotIndex)+1); err != nil {
-		return err
+	switch applied, _ := r.machine.Applied(); {
+	case r.withoutLog:
+	case applied > st.Last && (manifest == nil || applied > manifest.Index):
+		return fmt.Errorf("its store has applied entry %d, and its log ends at %d: %w", applied, st.Last, base.ErrDamaged)
+	default:
+		if err := r.replay(ctx, max(applied, snapshotIndex)+1); err != nil {
+			return err
+		}
 	}
 	switch h := r.machine.Header(); {
 	case h.M == 0:
