@@ -11,7 +11,6 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/keelstate/keelstate/cluster/internal/ancestry"
@@ -105,7 +104,7 @@ func openIdentity(dir string, node base.NodeID, engine string) (*Identity, error
 			return nil, fmt.Errorf("reading data directory %s: %w", dir, err)
 		}
 		for _, e := range entries {
-			if e.Name() != "LOCK" && !madeByVolume(e.Name()) && !freshVolume(filepath.Join(dir, e.Name())) && !strings.HasPrefix(e.Name(), "IDENTITY.tmp") && !strings.HasPrefix(e.Name(), identityCopy+".tmp") {
+			if e.Name() != "LOCK" && !datadir.MadeByVolume(e.Name()) && !datadir.FreshVolume(filepath.Join(dir, e.Name())) && !strings.HasPrefix(e.Name(), "IDENTITY.tmp") && !strings.HasPrefix(e.Name(), identityCopy+".tmp") {
 				return nil, &base.Error{Cause: base.ErrIdentity, Field: "data-dir", Ordinal: -1,
 					Hint: fmt.Sprintf("%s holds %q but no IDENTITY file; use an empty directory, or restore the file", dir, e.Name())}
 			}
@@ -132,23 +131,6 @@ func openIdentity(dir string, node base.NodeID, engine string) (*Identity, error
 			Hint: fmt.Sprintf("%s was written with --engine %s, not %s; the engine of a cluster never changes", dir, id.Engine, engine)}
 	}
 	return id, nil
-}
-
-// madeByVolume reports whether a name is one that a file system or a volume driver
-// puts into an otherwise empty directory.
-func madeByVolume(name string) bool {
-	switch name {
-	case "lost+found", ".snapshot", ".snapshots", ".snap", ".zfs", "aquota.user", "aquota.group", ".DS_Store", ".keep", ".gitkeep":
-		return true
-	}
-	return strings.HasPrefix(name, ".Trash")
-}
-
-// freshVolume reports whether dir is a new volume mounted inside the data directory,
-// such as one for the Raft log.
-func freshVolume(dir string) bool {
-	entries, err := os.ReadDir(dir)
-	return err == nil && len(entries) > 0 && !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return !madeByVolume(e.Name()) })
 }
 
 // fromCopy reads the copy of a damaged identity and makes the file whole again.
@@ -196,17 +178,21 @@ func parseIdentity(raw []byte) (*Identity, error) {
 	return id, nil
 }
 
-// save writes the identity durably, and its copy after it.
-func (id *Identity) save(dir string) error {
+func (id *Identity) encode() ([]byte, error) {
 	body, err := json.Marshal(id)
 	if err != nil {
-		return fmt.Errorf("encoding identity: %w", err)
+		return nil, err
 	}
 	raw, err := json.Marshal(identityFile{Identity: body, CRC32C: crc32.Checksum(body, castagnoli)})
+	return append(raw, '\n'), err
+}
+
+// save writes the identity durably, and its copy after it.
+func (id *Identity) save(dir string) error {
+	raw, err := id.encode()
 	if err != nil {
 		return fmt.Errorf("encoding identity: %w", err)
 	}
-	raw = append(raw, '\n')
 	failpoint.Hit("cluster.identity.before-save")
 	if err := datadir.WriteFileDurably(filepath.Join(dir, "IDENTITY"), raw); err != nil {
 		return err

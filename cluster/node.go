@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"log/slog"
 	"os"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/keelstate/keelstate/cluster/internal/backup"
 	"github.com/keelstate/keelstate/cluster/internal/disk"
+	"github.com/keelstate/keelstate/cluster/internal/fileguard"
 	"github.com/keelstate/keelstate/cluster/internal/metrics"
 	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
 	"github.com/keelstate/keelstate/cluster/internal/recovery"
@@ -34,7 +34,7 @@ type Node struct {
 	opts      Options
 	logger    *slog.Logger
 	metrics   *metrics.Node
-	lock      io.Closer
+	files     *fileguard.Guard
 	log       *raftlog.Log
 	transport *transport.Transport
 	poller    *transport.Poller
@@ -165,7 +165,10 @@ func (n *Node) openDir() error {
 		return &base.Error{Cause: base.ErrIdentity, Field: "data-dir", Ordinal: -1,
 			Hint: fmt.Sprintf("%s is in use by another process (%v); stop it, or use another directory", n.opts.DataDir, err)}
 	}
-	n.lock = lock
+	guard := fileguard.Options{DataDir: n.opts.DataDir, Interval: n.opts.SnapshotCheckInterval / 10, Logger: n.logger}
+	if n.files, err = fileguard.New(guardHost{n}, lock, guard); err != nil {
+		return err
+	}
 	id, err := openIdentity(n.opts.DataDir, n.opts.NodeID, n.opts.Driver.Name())
 	if err != nil {
 		return err
@@ -195,6 +198,7 @@ func (n *Node) Start() error {
 	n.spawn(n.reconcileLoop)
 	n.spawn(n.checkLoop)
 	n.spawn(n.disk.Run)
+	n.spawn(n.files.Start(n.ctx))
 	if n.opts.Memory != nil {
 		n.spawn(n.watchMemory)
 	}
@@ -249,7 +253,10 @@ func (n *Node) fatal(err error) {
 			n.disk.Mute()
 		}
 		n.logger.Error("the node stops", "error", err)
-		go n.opts.OnFatal(err) // never from the failing goroutine: it may hold the log
+		go func() { // never on the failing goroutine: it may hold the log
+			n.files.BeforeExit()
+			n.opts.OnFatal(err)
+		}()
 	})
 }
 
@@ -310,6 +317,7 @@ func (n *Node) Close() error {
 	}
 	n.mu.closed = true
 	n.mu.Unlock()
+	lost := n.files.Finish()
 	n.cancel()
 	n.wg.Wait()
 	n.mu.Lock()
@@ -324,7 +332,7 @@ func (n *Node) Close() error {
 		s.Store.Close()
 	}
 	n.witness.leave()
-	errs = append(errs, n.transport.Close(), n.closeFiles(true))
+	errs = append(errs, lost, n.transport.Close(), n.closeFiles(true))
 	return errors.Join(errs...)
 }
 
@@ -352,8 +360,8 @@ func (n *Node) closeFiles(booted bool) error {
 	if booted {
 		n.sealLog()
 	}
-	if n.lock != nil {
-		errs = append(errs, n.lock.Close())
+	if n.files != nil {
+		errs = append(errs, n.files.Close())
 	}
 	return errors.Join(errs...)
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keelstate/keelstate/cluster/internal/datadir"
 	"github.com/keelstate/keelstate/cluster/raftlog"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/failpoint"
@@ -98,7 +99,7 @@ func (n *Node) logIsGone(dir string) (bool, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return false, fmt.Errorf("looking for the raft log: %w", err)
 	}
-	return !slices.ContainsFunc(names, func(name string) bool { return name != "LOCK" && !madeByVolume(name) }), nil
+	return !slices.ContainsFunc(names, func(name string) bool { return name != "LOCK" && !datadir.MadeByVolume(name) }), nil
 }
 
 // forgetLog makes durable that the next log is a new one, and that the node's

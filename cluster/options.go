@@ -89,7 +89,7 @@ type Options struct {
 	// looked after. Default 1 s.
 	CheckInterval time.Duration
 	// SnapshotCheckInterval is how often a replica checks that the files of its newest
-	// snapshot exist. Default 10 times CheckInterval.
+	// snapshot exist; other files are checked up to 10 times as often. Default 10 times CheckInterval.
 	SnapshotCheckInterval time.Duration
 	// BalanceDelay is how long a leader that is not the preferred one waits
 	// before it hands over to a healthy preferred one. Default 10 s.

@@ -187,6 +187,10 @@ func (d diagnosis) nodeWarnings() (out []console.Problem) {
 				Cause:  fmt.Sprintf("the certificate of node %s, or its CA, expires in %v", id, r.CertificateLeft.Round(time.Second)),
 				Remedy: "Replace the files in its --certs-dir (keelctl certs node --overwrite, or your CA); it needs no restart."})
 		}
+		if r.LostFiles != "" {
+			out = append(out, console.Problem{Title: "Files were deleted", Remedy: "Find what did it, and stop it.",
+				Cause: fmt.Sprintf("files were deleted or replaced under node %s, which wrote them again (%s)", id, r.LostFiles)})
+		}
 		if used := r.DiskSize - r.DiskFree; r.DiskSize > 0 && used/fullDiskPercent > r.DiskSize/100 {
 			out = append(out, console.Problem{Title: "Disk almost full", Cause: fmt.Sprintf("the disk of node %s is %.0f %% full", id, 100*float64(used)/float64(r.DiskSize)),
 				Remedy: "Enlarge it, or add a node and run:", Command: "keelctl cluster rebalance"})

@@ -19,10 +19,12 @@ type NodeResources struct {
 	CertificateLifetime time.Duration `json:"certificateLifetimeNs,omitempty"`
 	// ClockMs is the node's wall clock.
 	ClockMs uint64 `json:"clockMs,omitempty"`
+	// LostFiles describes files that were recently deleted under the node, and written again.
+	LostFiles string `json:"lostFiles,omitempty"`
 }
 
 func (n *Node) resources() NodeResources {
-	r := NodeResources{DiskSize: n.disk.Total.Load(), ClockMs: n.wallMs()}
+	r := NodeResources{DiskSize: n.disk.Total.Load(), ClockMs: n.wallMs(), LostFiles: n.files.Notice()}
 	r.DiskFree = min(n.disk.Free.Load(), r.DiskSize)
 	process := n.opts.Memory.Measure(memory.Process)
 	r.MemoryUsed, r.MemoryLimit = process.Bytes, process.Limit

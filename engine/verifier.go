@@ -12,3 +12,10 @@ type Verifier interface {
 	// are read all the same.
 	VerifyFiles(pace func(bytes int64) error) error
 }
+
+// FileChecker is a store that can tell cheaply whether it could be opened again.
+type FileChecker interface {
+	// CheckFiles returns base.ErrCorrupt if a file that the store needs at this
+	// moment is no longer in its directory. It reads none of them.
+	CheckFiles() error
+}

@@ -70,3 +70,37 @@ func TestExportFromABucket(t *testing.T) {
 		}
 	}
 }
+
+func TestSavedStateIsExportedAsPartial(t *testing.T) {
+	exited := make(chan int, 1)
+	exit = func(code int) { exited <- code }
+	defer func() { exit = os.Exit }()
+	p, log := startWithStore(t)
+	ctx := testContext(t)
+	noError(t, p.foundSelf(ctx, cluster.FoundSpec{Shards: 2, Replication: 1}))
+	c, err := keel.Open(ctx, []string{p.grpcAddr()})
+	noError(t, err)
+	v, err := keel.DeclareValue(ctx, c.Keyspace("shop", keel.String.Type()), "v", keel.String)
+	noError(t, err)
+	_, err = v.Set(ctx, "k", "acknowledged")
+	noError(t, err)
+	_, err = keel.NewBroadcast(c, "rates", keel.String, keel.String).Put(ctx, "eur", "broadcast too")
+	noError(t, err)
+	noError(t, c.Close(ctx))
+
+	noError(t, os.Rename(p.conf.dataDir, p.conf.dataDir+".old"))
+	noError(t, os.RemoveAll(p.conf.dataDir+".old"))
+	var code int
+	select {
+	case code = <-exited:
+	case <-ctx.Done():
+	}
+	saved, err := filepath.Glob(p.conf.dataDir + ".saved-*")
+	if code != exitFatal || err != nil || len(saved) != 1 || log.has("--partial --from "+saved[0]) != nil {
+		t.Fatalf("exit %d, saved %v: %v; %v", code, saved, err, log.has("--partial --from"))
+	}
+	code, stdout, stderr := here(nil, "export", "--partial", "--from", saved[0])
+	if code != exitPartial || !strings.Contains(stdout, "acknowledged") || !strings.Contains(stdout, "broadcast too") {
+		t.Errorf("exit %d: %s%s", code, stdout, stderr)
+	}
+}

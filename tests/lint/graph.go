@@ -189,6 +189,7 @@ func mayImport() map[string][]string {
 		"cluster/internal/rescale":        {"internal", "cluster/internal/zones", "broadcast", "keygroup"},
 		"cluster/internal/rescale/driver": {"internal", "cluster/internal/rescale", "cluster/internal/system", "broadcast"},
 		"cluster/internal/ancestry":       {"internal"},
+		"cluster/internal/fileguard":      {"internal", "cluster/internal/replica", "cluster/internal/system", "cluster/raftlog"},
 		"cluster/internal/formattest":     {"internal/base"},
 		"cluster/internal/handover":       {"internal", "cluster/internal/datadir", "raftfsm", "engine", "snapshot"},
 		"cluster/internal/offline":        {"internal", "cluster/internal/ancestry", "cluster/internal/backup", "cluster/internal/datadir", "cluster/internal/handover", "cluster/internal/system", "cluster/raftlog", "raftfsm", "engine", "keygroup", "broadcast/meta", "snapshot", "objectstore"},

@@ -8,6 +8,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/keelstate/keelstate/internal/base"
@@ -98,4 +100,21 @@ func DirNames(dir string) ([]string, error) {
 		names = append(names, e.Name())
 	}
 	return names, nil
+}
+
+// MadeByVolume reports whether a name is one that a file system or a volume driver
+// puts into an otherwise empty directory.
+func MadeByVolume(name string) bool {
+	switch name {
+	case "lost+found", ".snapshot", ".snapshots", ".snap", ".zfs", "aquota.user", "aquota.group", ".DS_Store", ".keep", ".gitkeep":
+		return true
+	}
+	return strings.HasPrefix(name, ".Trash")
+}
+
+// FreshVolume reports whether dir is a new volume mounted inside the data directory,
+// such as one for the Raft log.
+func FreshVolume(dir string) bool {
+	entries, err := os.ReadDir(dir)
+	return err == nil && len(entries) > 0 && !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return !MadeByVolume(e.Name()) })
 }

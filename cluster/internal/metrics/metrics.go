@@ -36,6 +36,8 @@ type Node struct {
 	Reopened *prometheus.CounterVec
 	// stores that were built again from the replica's own snapshot and log.
 	Rebuilt *prometheus.CounterVec
+	// FileLosses counts the times that deleted files were written again.
+	FileLosses prometheus.Counter
 	// pauses of the apply goroutine at barriers, on uploaders.
 	barrierSeconds *prometheus.HistogramVec
 	// uploads of shards for checkpoints, by how they ended.
@@ -91,9 +93,11 @@ func New(reg prometheus.Registerer) (*Node, error) {
 		Damaged: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "keelstate_replicas_damaged_total",
 			Help: "Replicas found damaged on this node."}, group),
 		Reopened: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "keelstate_replicas_reopened_total",
-			Help: "Replicas that were reopened because their store ran out of disk space."}, group),
+			Help: "Replicas that were reopened because their store ran out of disk space or lost files."}, group),
 		Rebuilt: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "keelstate_stores_rebuilt_total",
 			Help: "Stores that could not be opened and were built again from the replica's own snapshot and log; any but after a power loss is a reason to look at the disk."}, group),
+		FileLosses: prometheus.NewCounter(prometheus.CounterOpts{Name: "keelstate_file_losses_total",
+			Help: "Times that files were deleted or replaced under the running node, and written again."}),
 		ScrubBytes: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "keelstate_scrub_bytes_total",
 			Help: "Bytes that scrubs have read; no growth for longer than the interval means that none runs."}, group),
 		ScrubFindings: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "keelstate_scrub_findings_total",
@@ -101,7 +105,8 @@ func New(reg prometheus.Registerer) (*Node, error) {
 	}
 	if reg != nil {
 		for _, c := range []prometheus.Collector{m.entryRequests, m.entryBytes, m.commitSeconds, m.writes, m.refusals,
-			m.reads, m.readRounds, m.readSeconds, m.snapshots, m.barrierSeconds, m.uploads, m.materialisations, m.changelogBytes, m.changelogSegments, m.changelogAhead, m.fetched, m.Damaged, m.Reopened, m.Rebuilt, m.ScrubBytes, m.ScrubFindings} {
+			m.reads, m.readRounds, m.readSeconds, m.snapshots, m.barrierSeconds, m.uploads, m.materialisations, m.changelogBytes, m.changelogSegments, m.changelogAhead, m.fetched, m.Damaged, m.Reopened, m.Rebuilt, m.ScrubBytes, m.ScrubFindings,
+			m.FileLosses} {
 			if err := reg.Register(c); err != nil {
 				return nil, err
 			}

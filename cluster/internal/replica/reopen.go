@@ -58,28 +58,11 @@ func (r *Replica) EndStale() error {
 // all replicas of a shard at once, since RocksDB reads no MANIFEST of which the last
 // records reached the disk in another order than they were written in.
 func (r *Replica) startAnew(cause error) (string, error) {
-	lacks := func(err error) (string, error) {
+	index, first, err := r.rebuildable(0)
+	if r.Ctx.Err() != nil {
+		return "", fmt.Errorf("verifying the snapshot at %d: %w", index, r.Ctx.Err()) // the node stops: no damage
+	} else if err != nil {
 		return "", fmt.Errorf("%w; and it cannot be built again from what the replica has: %w", cause, err)
-	}
-	manifest, rmeta, files, err := r.snaps.Newest()
-	if err != nil {
-		return lacks(err)
-	}
-	var index uint64
-	if manifest != nil {
-		index = rmeta.Index
-		if err := snapshot.Verify(r.Ctx, files, manifest); r.Ctx.Err() != nil {
-			return "", fmt.Errorf("verifying the snapshot at %d: %w", index, r.Ctx.Err()) // the node stops: no damage
-		} else if err != nil {
-			return lacks(fmt.Errorf("the snapshot at %d: %w", index, err))
-		}
-	}
-	first, err := r.Log.FirstIndex()
-	if err != nil {
-		return lacks(err)
-	}
-	if first > index+1 {
-		return lacks(fmt.Errorf("the log starts at %d, the newest snapshot ends at %d: %w", first, index, base.ErrDamaged))
 	}
 	name, err := r.NextStore()
 	if err != nil {
@@ -94,6 +77,27 @@ func (r *Replica) startAnew(cause error) (string, error) {
 	}
 	failpoint.Hit("cluster.anew.after-current")
 	return name, nil
+}
+
+// rebuildable checks that the newest snapshot is whole, and that with the log it has every
+// entry up to applied. It returns the index of the snapshot and the first of the log.
+func (r *Replica) rebuildable(applied uint64) (index, first uint64, _ error) {
+	manifest, rmeta, files, err := r.snaps.Newest()
+	if err != nil {
+		return 0, 0, err
+	}
+	st, _ := r.Log.State()
+	end := st.Last
+	if manifest != nil {
+		index, end = rmeta.Index, max(end, rmeta.Index, manifest.Index)
+		if err := snapshot.Verify(r.Ctx, files, manifest); err != nil {
+			return index, 0, fmt.Errorf("the snapshot at %d: %w", index, err)
+		}
+	}
+	if st.First > index+1 || end < applied {
+		return index, 0, fmt.Errorf("the log starts at %d, the newest snapshot ends at %d: %w", st.First, index, base.ErrDamaged)
+	}
+	return index, st.First, nil
 }
 
 // NextStore is the name of the store that is made next beside the live one, by a

@@ -3,6 +3,7 @@ package system
 import (
 	"fmt"
 	"io"
+	"path/filepath"
 
 	"github.com/hashicorp/raft"
 
@@ -48,4 +49,19 @@ func ReadStopped(dir string, log raft.LogStore) (_ *meta.View, term, index uint6
 	}
 	v, err := meta.NewMirror(s.Store).View()
 	return v, term, index, err
+}
+
+// SaveTo writes the metadata as they are now into another data directory, as a snapshot that
+// ReadStopped reads without a log.
+func (s *System) SaveTo(dataDir string) error {
+	snaps, err := openSystemSnapshots(dataDir, filepath.Join(dataDir, "system", "1"), s.RaftLogger())
+	if err != nil {
+		return err
+	}
+	snap := s.Store.Snapshot()
+	sink, err := snaps.Create(raft.SnapshotVersionMax, snap.AppliedIndex(), s.Raft.CurrentTerm(), raft.Configuration{}, 0, nil)
+	if err != nil {
+		return err
+	}
+	return (&systemSnapshot{snap: snap}).Persist(sink)
 }

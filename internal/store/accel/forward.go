@@ -13,6 +13,7 @@ var _ interface {
 	engine.Store
 	engine.Absorber
 	engine.Expirer
+	engine.FileChecker
 	engine.Trimmer
 	engine.Verifier
 } = (*Store)(nil)
@@ -92,6 +93,9 @@ func (s *Store) DropExpired(ctx context.Context, f engine.FamilyID) error {
 func (s *Store) VerifyFiles(pace func(bytes int64) error) error {
 	return as(s, func(v engine.Verifier) error { return v.VerifyFiles(pace) })
 }
+
+// CheckFiles implements engine.FileChecker.
+func (s *Store) CheckFiles() error { return as(s, engine.FileChecker.CheckFiles) }
 
 // Trim implements engine.Trimmer.
 func (s *Store) Trim(ctx context.Context, lo, hi []byte) error {

@@ -1,0 +1,204 @@
+package cluster_test
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/keelstate/keelstate/cluster"
+	"github.com/keelstate/keelstate/engine"
+	"github.com/keelstate/keelstate/engine/mem"
+	"github.com/keelstate/keelstate/engine/rocks"
+	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/testcluster"
+)
+
+// guardedKit has nodes that check their files often. The key "flushed" is in their stores and
+// snapshots, and "logged" only in their logs.
+func guardedKit(t *testing.T, engineName string, nodes int, checks time.Duration) *kit {
+	k := newKit(t, testcluster.Options{Engine: engineName, Nodes: nodes,
+		Configure: func(_ int, o *cluster.Options) { o.SnapshotCheckInterval = checks }})
+	k.mustWrite(k.put("flushed", "1"))
+	k.emptyLogs(k.Running()...)
+	k.mustWrite(k.put("logged", "2"))
+	return k
+}
+
+const oftenChecked = 200 * time.Millisecond
+
+// takeAway removes what the patterns match, each by one rename, so that no check sees half of it.
+func (k *kit) takeAway(node int, patterns string) {
+	k.t.Helper()
+	for _, pattern := range strings.Fields(patterns) {
+		for _, path := range mustGlob(k.t, filepath.Join(k.Dir(node), pattern)) {
+			trash := filepath.Join(k.t.TempDir(), "trash")
+			if err := errors.Join(os.Rename(path, trash), os.RemoveAll(trash)); err != nil {
+				k.t.Fatal(err)
+			}
+		}
+	}
+}
+
+func (k *kit) wantBothKeys() {
+	k.t.Helper()
+	if flushed, logged := k.value("flushed"), k.value("logged"); flushed != "1" || logged != "2" {
+		k.t.Errorf("the values are %q and %q", flushed, logged)
+	}
+}
+
+// exported reads the values of directories, and says how many gaps they have.
+func (k *kit) exported(withoutLog bool, dirs ...string) (keys string, gaps int, err error) {
+	r, err := cluster.ReadDirectories(k.ctx(), dirs, cluster.OfflineOptions{WorkDir: k.t.TempDir(), WithoutLog: withoutLog,
+		Driver: func(name string) (engine.Driver, error) {
+			if name == mem.Name {
+				return mem.NewDriver(), nil
+			}
+			return rocks.NewDriver(rocks.Options{MemoryBytes: 64 << 20})
+		}})
+	if err != nil {
+		return "", 0, err
+	}
+	defer func() { err = errors.Join(err, r.Close()) }()
+	values := map[string]string{}
+	for _, d := range r.States {
+		err = errors.Join(err, r.Each(k.ctx(), d.ID, false, func(it cluster.OfflineItem) error {
+			values[string(it.Key)] = string(it.Entry.Value)
+			return nil
+		}))
+	}
+	return fmt.Sprint(values), len(r.Gaps), err
+}
+
+func TestFilesDeletedUnderAllNodesAreWrittenAgain(t *testing.T) {
+	for _, lost := range []string{"raftlog/*.rlog", "raftlog", "LOCK IDENTITY*", "groups/1/*/store-*"} {
+		t.Run(lost, func(t *testing.T) {
+			t.Parallel()
+			eachEngine(t, func(t *testing.T, e string) {
+				k := guardedKit(t, e, 3, oftenChecked)
+				for i := range 3 {
+					k.takeAway(i, lost)
+				}
+				k.Eventually("the status names each node", func() error {
+					st, err := k.Node(0).Status(k.ctx())
+					if err == nil && strings.Count(strings.Join(st.Warnings, ";"), "deleted or replaced") != 3 {
+						err = fmt.Errorf("the warnings are %q", st.Warnings)
+					}
+					return err
+				})
+				k.mustWrite(k.put("later", "3"))
+				for i := range 3 {
+					if k.Stop(i); k.Fatal(i) != nil {
+						t.Errorf("node %d has failed: %v", i, k.Fatal(i))
+					}
+				}
+				for i := range 3 {
+					k.Start(i)
+				}
+				if k.wantBothKeys(); k.value("later") != "3" {
+					t.Error("the write after the repair is lost")
+				}
+			})
+		})
+	}
+}
+
+func TestALogDeletedJustBeforeAStopIsWrittenAgain(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		k := guardedKit(t, "mem", 1, time.Hour)
+		k.takeAway(0, "raftlog/*.rlog")
+		k.Restart(0)
+		k.wantBothKeys()
+	})
+}
+
+func TestStateThatOnlyTheProcessHasIsSaved(t *testing.T) {
+	for name, lose := range map[string]func(*kit){
+		"the directory":       func(k *kit) { k.takeAway(0, ".") },
+		"stores and snapshot": func(k *kit) { k.takeAway(0, "groups") },
+		"the log's content":   func(k *kit) { k.loseFiles(0, "raftlog/*.rlog!") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			eachEngine(t, func(t *testing.T, e string) {
+				k := guardedKit(t, e, 1, oftenChecked)
+				lose(k)
+				eventually(t, "the node fails", func() bool { return k.Fatal(0) != nil })
+				k.seq++
+				if res := k.submit(0, k.request(k.seq, k.put("later", "3"))); res.Err == nil {
+					t.Error("it has acknowledged a write")
+				}
+				k.Net.Crash("n1")
+				_ = k.Node(0).Close() // its log is dead
+				saved := regexp.MustCompile(`export --partial --from (.+)`).FindStringSubmatch(k.Fatal(0).Error())
+				if saved == nil {
+					t.Fatal(k.Fatal(0))
+				}
+				if keys, _, err := k.exported(true, saved[1]); err != nil || keys != "map[flushed:1 logged:2]" {
+					t.Errorf("saved %s: %v", keys, err)
+				}
+			})
+		})
+	}
+}
+
+func TestADirectoryThatIsMovedStopsItsNodeAndLosesNothing(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		k := guardedKit(t, "mem", 1, oftenChecked)
+		away := k.Dir(0) + ".away"
+		if err := os.Rename(k.Dir(0), away); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, "the node fails", func() bool { return k.Fatal(0) != nil })
+		if !strings.Contains(k.Fatal(0).Error(), "put it back") {
+			t.Error(k.Fatal(0))
+		}
+		k.Stop(0)
+		if err := errors.Join(os.RemoveAll(k.Dir(0)), os.Rename(away, k.Dir(0))); err != nil {
+			t.Fatal(err)
+		}
+		k.Start(0)
+		k.wantBothKeys()
+	})
+}
+
+func TestStoresAreExportedWithoutTheirLog(t *testing.T) {
+	eachEngine(t, func(t *testing.T, e string) {
+		k := guardedKit(t, e, 3, time.Hour)
+		k.Eventually("the last node has the write", func() error { return k.level(2) })
+		dirs := []string{k.Dir(0), k.Dir(1), k.Dir(2)}
+		each := func(do func(int)) {
+			for i := range dirs {
+				do(i)
+			}
+		}
+		check := func(when string) {
+			t.Helper()
+			_, _, err := k.exported(false, dirs...)
+			if !errors.Is(err, base.ErrDamaged) || !strings.Contains(err.Error(), "--partial") {
+				t.Errorf("%s, without the option: %v", when, err)
+			}
+			if keys, gaps, err := k.exported(true, dirs...); err != nil || keys != "map[flushed:1]" || gaps != 1 {
+				t.Errorf("%s: %s with %d gaps: %v", when, keys, gaps, err)
+			}
+		}
+		each(k.Stop)
+		k.takeAway(0, "raftlog/*.rlog")
+		k.takeAway(1, "raftlog")
+		if keys, gaps, err := k.exported(true, dirs...); err != nil || keys != "map[flushed:1 logged:2]" || gaps != 0 {
+			t.Errorf("with one log left: %s with %d gaps: %v", keys, gaps, err)
+		}
+		k.takeAway(2, "raftlog/*.rlog")
+		check("without logs")
+		each(k.Start)
+		k.nobodyLeads(time.Second, base.SystemGroup, 0, 1, 2)
+		each(k.Stop)
+		check("after a restart")
+		each(func(i int) { k.takeAway(i, "system") })
+		check("without metadata")
+	})
+}
