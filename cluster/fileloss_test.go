@@ -53,7 +53,8 @@ func (k *kit) wantBothKeys() {
 
 // exported reads the values of directories, and says how many gaps they have.
 func (k *kit) exported(withoutLog bool, dirs ...string) (keys string, gaps int, err error) {
-	r, err := cluster.ReadDirectories(k.ctx(), dirs, cluster.OfflineOptions{WorkDir: k.t.TempDir(), WithoutLog: withoutLog,
+	r, err := cluster.ReadDirectories(k.ctx(), dirs, cluster.OfflineOptions{
+		WorkDir: k.t.TempDir(), WithoutLog: withoutLog,
 		Driver: func(name string) (engine.Driver, error) {
 			if name == mem.Name {
 				return mem.NewDriver(), nil

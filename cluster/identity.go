@@ -104,7 +104,9 @@ func openIdentity(dir string, node base.NodeID, engine string) (*Identity, error
 			return nil, fmt.Errorf("reading data directory %s: %w", dir, err)
 		}
 		for _, e := range entries {
-			if e.Name() != "LOCK" && !datadir.MadeByVolume(e.Name()) && !datadir.FreshVolume(filepath.Join(dir, e.Name())) && !strings.HasPrefix(e.Name(), "IDENTITY.tmp") && !strings.HasPrefix(e.Name(), identityCopy+".tmp") {
+			if e.Name() != "LOCK" && !datadir.MadeByVolume(e.Name()) &&
+				!datadir.FreshVolume(filepath.Join(dir, e.Name())) &&
+				!strings.HasPrefix(e.Name(), "IDENTITY.tmp") && !strings.HasPrefix(e.Name(), identityCopy+".tmp") {
 				return nil, &base.Error{Cause: base.ErrIdentity, Field: "data-dir", Ordinal: -1,
 					Hint: fmt.Sprintf("%s holds %q but no IDENTITY file; use an empty directory, or restore the file", dir, e.Name())}
 			}

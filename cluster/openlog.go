@@ -99,7 +99,8 @@ func (n *Node) logIsGone(dir string) (bool, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return false, fmt.Errorf("looking for the raft log: %w", err)
 	}
-	return !slices.ContainsFunc(names, func(name string) bool { return name != "LOCK" && !datadir.MadeByVolume(name) }), nil
+	ofLog := func(name string) bool { return name != "LOCK" && !datadir.MadeByVolume(name) }
+	return !slices.ContainsFunc(names, ofLog), nil
 }
 
 // forgetLog makes durable that the next log is a new one, and that the node's

@@ -189,7 +189,8 @@ func (d diagnosis) nodeWarnings() (out []console.Problem) {
 		}
 		if r.LostFiles != "" {
 			out = append(out, console.Problem{Title: "Files were deleted", Remedy: "Find what did it, and stop it.",
-				Cause: fmt.Sprintf("files were deleted or replaced under node %s, which wrote them again (%s)", id, r.LostFiles)})
+				Cause: fmt.Sprintf("files were deleted or replaced under node %s, which wrote them again (%s)",
+					id, r.LostFiles)})
 		}
 		if used := r.DiskSize - r.DiskFree; r.DiskSize > 0 && used/fullDiskPercent > r.DiskSize/100 {
 			out = append(out, console.Problem{Title: "Disk almost full", Cause: fmt.Sprintf("the disk of node %s is %.0f %% full", id, 100*float64(used)/float64(r.DiskSize)),

@@ -251,8 +251,8 @@ func TestAccumulatorImportWaitsForTheUpgrade(t *testing.T) {
 func TestJoinsRefreshTheirRecordsOnlyAfterTheUpgrade(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		k := newUpgradeKit(t, 0, 0, 4)
-		d, _, rev, err := k.Node(0).Declare(k.ctx(), state.Declaration{Keyspace: "gated", Name: "j", Kind: state.KindMap,
-			KeyType: keygroup.String, UserKeyType: keygroup.Bytes, ValueType: keygroup.Bytes,
+		d, _, rev, err := k.Node(0).Declare(k.ctx(), state.Declaration{Keyspace: "gated", Name: "j",
+			Kind: state.KindMap, KeyType: keygroup.String, UserKeyType: keygroup.Bytes, ValueType: keygroup.Bytes,
 			TTL: state.TTL{Ms: 60, EventTime: true, RefreshOnRead: true}})
 		if err != nil {
 			t.Fatal(err)
@@ -265,7 +265,8 @@ func TestJoinsRefreshTheirRecordsOnlyAfterTheUpgrade(t *testing.T) {
 			k.mustWrite(state.Mutation{State: d.ID, Op: state.OpJoin, Key: []byte(key), Value: ticket,
 				Elements: [][]byte{joinfmt.Record{Flags: side, Value: []byte("v")}.Append(nil)}})
 			now += 25
-			page := state.Query{State: d.ID, Kind: state.QueryGet, Key: []byte(key), UserKey: joinfmt.PageKey(ticket, 0)}
+			page := state.Query{State: d.ID, Kind: state.QueryGet, Key: []byte(key),
+				UserKey: joinfmt.PageKey(ticket, 0)}
 			return len(k.read(page).Value) > 0
 		}
 		pairs := func(key string) (n int) {

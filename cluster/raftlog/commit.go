@@ -333,7 +333,8 @@ func (l *Log) roll() error {
 		return err
 	}
 	failpoint.Hit("raftlog.rotate.before-seal")
-	if err := l.withSpace("sealing "+old.path, func() error { _, err := old.file().WriteAt(seal, old.size.Load()); return err }); err != nil {
+	writeSeal := func() error { _, err := old.file().WriteAt(seal, old.size.Load()); return err }
+	if err := l.withSpace("sealing "+old.path, writeSeal); err != nil {
 		return err
 	}
 	failpoint.Hit("raftlog.rotate.before-seal-sync")

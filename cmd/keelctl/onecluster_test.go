@@ -25,7 +25,8 @@ func TestEndpointsOfTwoClustersChangeNeither(t *testing.T) {
 		endpoints, before = append(endpoints, endpoint), append(before, status(endpoint))
 	}
 	all := slices.Clone(lines)
-	for _, line := range []string{"node add n4=n4:7000", "node replace n1 --yes", "node drain n1", "node remove n1 --yes",
+	for _, line := range []string{
+		"node add n4=n4:7000", "node replace n1 --yes", "node drain n1", "node remove n1 --yes",
 		"node rejoin n1 --yes", "shard split 1", "shard merge 1 2", "shard move 1 --to n2", "cluster rebalance",
 		"cluster set-replication 1", "cluster recover --lost n2 --yes", "operation abort 1", "checkpoint cancel 1",
 		"checkpoint rollback --abort"} {
@@ -38,7 +39,8 @@ func TestEndpointsOfTwoClustersChangeNeither(t *testing.T) {
 			t.Fatal(err)
 		}
 		tried[leaf.CommandPath()] = true
-		if readsOnly(line) && line[0] != "list" || slices.Contains(strings.Fields("due get hash status verify"), leaf.Name()) {
+		if readsOnly(line) && line[0] != "list" ||
+			slices.Contains(strings.Fields("due get hash status verify"), leaf.Name()) {
 			continue
 		}
 		code, _, stderr := keelctl(strings.Join(endpoints, ","), line...)
@@ -74,7 +76,8 @@ func TestEndpointsWithoutAnAnswerOrAClusterAreNoSecondCluster(t *testing.T) {
 	defer func() { _ = silent.Close() }()
 	endpoints := slices.Concat(c.Endpoints(), c.Endpoints()[:1], empty.Endpoints(), []string{silent.Addr().String()})
 	var stderr bytes.Buffer
-	args := []string{"state", "declare", "k", "v", "--kind=value", "--timeout=1m", "--endpoints", strings.Join(endpoints, ", ")}
+	args := []string{"state", "declare", "k", "v", "--kind=value", "--timeout=1m",
+		"--endpoints", strings.Join(endpoints, ", ")}
 	if code := run(t.Context(), args, environment{stdout: new(bytes.Buffer), stderr: &stderr}); code != exitDone ||
 		strings.Contains(stderr.String(), "warning") {
 		t.Errorf("exit %d, %s", code, &stderr)

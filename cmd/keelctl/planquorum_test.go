@@ -77,7 +77,8 @@ func TestQuorumCountsVotersThatAnswerAndAreWhole(t *testing.T) {
 			shard(1, "a", "b", "down"), shard(2, "a", "b", "down"), shard(3, "a", "down", "learner"), shard(4, "a")}},
 		Unreachable: []*keelstatepb.UnreachableNode{{Id: "down"}},
 		Nodes: []*keelstatepb.NodeStatusResponse{
-			{Node: &keelstatepb.Node{Id: "b"}, Groups: []*keelstatepb.GroupStatus{{Group: 1}, {Group: 2, Damage: "lost"}}}},
+			{Node: &keelstatepb.Node{Id: "b"},
+				Groups: []*keelstatepb.GroupStatus{{Group: 1}, {Group: 2, Damage: "lost"}}}},
 	})
 	if !slices.Equal(got, []uint64{2, 3}) {
 		t.Errorf("got %v", got)

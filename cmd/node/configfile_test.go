@@ -65,7 +65,8 @@ func TestEveryDocumentOfTheFileIsRead(t *testing.T) {
 		"node-id: n1\r\n--- # TLS\r\nnode-id: 'n1'\r\ncerts-dir: /c\r\n",
 		"node-id: n1\n--- {certs-dir: /c}\n",
 	} {
-		if c, err := load(t, nil, "--config", writeFile(t, text)); err != nil || c.nodeID != "n1" || c.certsDir != "/c" {
+		c, err := load(t, nil, "--config", writeFile(t, text))
+		if err != nil || c.nodeID != "n1" || c.certsDir != "/c" {
 			t.Errorf("%q: %+v, %v", text, c, err)
 		}
 	}

@@ -78,7 +78,8 @@ lost its Raft log, up to their last flush.`,
 	f.StringArrayVar(&o.from, "from", nil, "checkpoint, savepoint or data directory (required)")
 	f.StringVar(&o.file, "file", "-", "file to write, compressed if it ends in .gz; - for stdout")
 	f.BoolVar(&o.overwrite, "overwrite", false, "replace an existing file")
-	f.BoolVar(&o.partial, "partial", false, "export directories that lack key groups or their Raft log, and exit with 3")
+	f.BoolVar(&o.partial, "partial", false,
+		"export directories that lack key groups or their Raft log, and exit with 3")
 	f.BoolVar(&o.keepExpired, "keep-expired", false, "keep values whose TTL ran out after the source was written")
 	f.StringVar(&o.workDir, "work-dir", "", "directory with room for a temporary copy of the source (default: $TMPDIR, or /tmp)")
 	register(f, objectStoreSettings())

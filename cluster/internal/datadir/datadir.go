@@ -106,7 +106,8 @@ func DirNames(dir string) ([]string, error) {
 // puts into an otherwise empty directory.
 func MadeByVolume(name string) bool {
 	switch name {
-	case "lost+found", ".snapshot", ".snapshots", ".snap", ".zfs", "aquota.user", "aquota.group", ".DS_Store", ".keep", ".gitkeep":
+	case "lost+found", ".snapshot", ".snapshots", ".snap", ".zfs",
+		"aquota.user", "aquota.group", ".DS_Store", ".keep", ".gitkeep":
 		return true
 	}
 	return strings.HasPrefix(name, ".Trash")
@@ -116,5 +117,6 @@ func MadeByVolume(name string) bool {
 // such as one for the Raft log.
 func FreshVolume(dir string) bool {
 	entries, err := os.ReadDir(dir)
-	return err == nil && len(entries) > 0 && !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return !MadeByVolume(e.Name()) })
+	return err == nil && len(entries) > 0 &&
+		!slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return !MadeByVolume(e.Name()) })
 }

@@ -105,7 +105,8 @@ func (r *replica) open(ctx context.Context) error {
 	switch applied, _ := r.machine.Applied(); {
 	case r.withoutLog:
 	case applied > st.Last && (manifest == nil || applied > manifest.Index):
-		return fmt.Errorf("its store has applied entry %d, and its log ends at %d: %w", applied, st.Last, base.ErrDamaged)
+		return fmt.Errorf("its store has applied entry %d, and its log ends at %d: %w",
+			applied, st.Last, base.ErrDamaged)
 	default:
 		if err := r.replay(ctx, max(applied, snapshotIndex)+1); err != nil {
 			return err

@@ -88,7 +88,8 @@ func (r *Reader) chooseByStores(v *meta.View, replicas []*replica) (*meta.View, 
 	}
 	r.OldMetadata = true
 	if c := v.Cluster(); c != nil && c.Incarnation == incarnation {
-		r.Notes = append(r.Notes, "declarations, broadcast state and operator lists are from a snapshot, and may be old")
+		r.Notes = append(r.Notes,
+			"declarations, broadcast state and operator lists are from a snapshot, and may be old")
 		return v, nil
 	}
 	r.Notes = append(r.Notes, "the metadata are lost, and with them broadcast state, operator lists, schemas and feeds")

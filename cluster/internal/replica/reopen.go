@@ -95,7 +95,8 @@ func (r *Replica) rebuildable(applied uint64) (index, first uint64, _ error) {
 		}
 	}
 	if st.First > index+1 || end < applied {
-		return index, 0, fmt.Errorf("the log starts at %d, the newest snapshot ends at %d: %w", st.First, index, base.ErrDamaged)
+		return index, 0, fmt.Errorf("the log starts at %d, the newest snapshot ends at %d: %w",
+			st.First, index, base.ErrDamaged)
 	}
 	return index, st.First, nil
 }

@@ -59,7 +59,8 @@ func (s *System) SaveTo(dataDir string) error {
 		return err
 	}
 	snap := s.Store.Snapshot()
-	sink, err := snaps.Create(raft.SnapshotVersionMax, snap.AppliedIndex(), s.Raft.CurrentTerm(), raft.Configuration{}, 0, nil)
+	sink, err := snaps.Create(raft.SnapshotVersionMax, snap.AppliedIndex(), s.Raft.CurrentTerm(),
+		raft.Configuration{}, 0, nil)
 	if err != nil {
 		return err
 	}
