@@ -108,6 +108,21 @@ func TestFilesDeletedUnderAllNodesAreWrittenAgain(t *testing.T) {
 	}
 }
 
+// The flush meets the loss before any check does.
+func TestAStoreThatFailsOnDeletedFilesIsBuiltAgain(t *testing.T) {
+	t.Parallel()
+	k := guardedKit(t, "rocks", 1, time.Hour)
+	k.takeAway(0, "groups/1/*/store-*")
+	if err := k.Node(0).CutShardLog(k.ctx(), 1); err == nil {
+		t.Fatal("it has flushed without a directory")
+	}
+	k.mustWrite(k.put("later", "3"))
+	k.Restart(0)
+	if k.wantBothKeys(); k.value("later") != "3" {
+		t.Error("the write that met the loss is lost")
+	}
+}
+
 func TestALogDeletedJustBeforeAStopIsWrittenAgain(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		k := guardedKit(t, "mem", 1, time.Hour)

@@ -253,10 +253,8 @@ func (n *Node) fatal(err error) {
 			n.disk.Mute()
 		}
 		n.logger.Error("the node stops", "error", err)
-		go func() { // never on the failing goroutine: it may hold the log
-			n.files.BeforeExit()
-			n.opts.OnFatal(err)
-		}()
+		// Never on the failing goroutine: it may hold the log.
+		go func() { n.opts.OnFatal(errors.Join(err, n.files.BeforeExit())) }()
 	})
 }
 

@@ -17,7 +17,7 @@ func (n *Node) newReplicas() *replica.Manager {
 		NodeID: o.NodeID, DataDir: o.DataDir, Driver: o.Driver, Memory: o.Memory, WallClock: o.WallClock, ManualClock: o.ManualClock,
 		ElectionTimeout: o.ElectionTimeout, CheckInterval: o.CheckInterval, BalanceDelay: o.BalanceDelay,
 		LogMaxBytes: o.LogMaxBytes, LogKeepBytes: o.LogKeepBytes, LogHardBytes: o.LogHardBytes, AppliedLagBound: o.AppliedLagBound,
-		ScrubInterval: o.ScrubInterval, ScrubBytesPerSecond: o.ScrubBytesPerSecond,
+		ScrubInterval: o.ScrubInterval, ScrubBytesPerSecond: o.ScrubBytesPerSecond, FilesLost: n.files.Wake,
 	})
 }
 

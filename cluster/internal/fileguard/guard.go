@@ -74,6 +74,7 @@ type Guard struct {
 	// writing says that a check has found a loss and is dealing with it.
 	writing atomic.Bool
 	repair  atomic.Pointer[repair]
+	wake    chan struct{}
 }
 
 type repair struct {
@@ -87,7 +88,8 @@ func New(node Node, lock io.Closer, o Options) (*Guard, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("opening the data directory: %w", err), lock.Close())
 	}
-	return &Guard{node: node, opts: o, dir: dir, lock: lock, turn: make(chan struct{}, 1)}, nil
+	return &Guard{node: node, opts: o, dir: dir, lock: lock,
+		turn: make(chan struct{}, 1), wake: make(chan struct{}, 1)}, nil
 }
 
 // Start begins to guard a node whose log is open. The result checks until ctx ends.
@@ -97,13 +99,24 @@ func (g *Guard) Start(ctx context.Context) (run func()) {
 		tick := time.NewTicker(max(g.opts.Interval, time.Millisecond))
 		defer tick.Stop()
 		for round := 1; ; round++ {
+			stores := round%storeRounds == 0
 			select {
 			case <-ctx.Done():
 				return
 			case <-tick.C:
-				g.withTurn(func() { _ = g.check(round%storeRounds == 0) }) // it has stopped the node
+			case <-g.wake:
+				stores = true
 			}
+			g.withTurn(func() { _ = g.check(stores) }) // it has stopped the node
 		}
+	}
+}
+
+// Wake has everything checked at once. It does not block.
+func (g *Guard) Wake() {
+	select {
+	case g.wake <- struct{}{}:
+	default:
 	}
 }
 
@@ -115,24 +128,23 @@ func (g *Guard) Finish() (err error) {
 
 // BeforeExit is Finish for a node that has failed, perhaps because files are gone. It does not wait
 // for a disk that hangs, unless something is being saved.
-func (g *Guard) BeforeExit() {
+func (g *Guard) BeforeExit() error {
 	if g == nil {
-		return
+		return nil
 	}
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		_ = g.Finish() // it is logged
-	}()
+	done := make(chan error, 1)
+	go func() { done <- g.Finish() }()
 	patience := time.NewTimer(exitPatience)
 	defer patience.Stop()
 	select {
-	case <-done:
+	case err := <-done:
+		return err
 	case <-patience.C:
-		if g.writing.Load() {
-			<-done
-		}
 	}
+	if g.writing.Load() {
+		return <-done
+	}
+	return nil
 }
 
 // Close releases the directory.

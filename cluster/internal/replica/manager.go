@@ -31,6 +31,8 @@ type Options struct {
 	Metrics   *metrics.Node
 	Remover   *disk.Remover
 	Logger    *slog.Logger
+	// FilesLost has RepairStore called soon. It must not block.
+	FilesLost func()
 	// Group returns the options of a shard's Raft group.
 	Group func(base.GroupID) *raftgroup.Options
 

@@ -55,6 +55,8 @@ type Replica struct {
 	damage atomic.Pointer[string]
 	// stale is why the store has to be opened again; set once.
 	stale atomic.Pointer[string]
+	// lostFiles is the loss that has stopped the state machine; see RepairStore.
+	lostFiles atomic.Pointer[error]
 	// declaring holds one token for who proposes declarations: a lock that can be
 	// waited for within a context.
 	declaring chan struct{}
@@ -405,7 +407,9 @@ func (r *Replica) machineFailed(err error) {
 	}
 	var unreadable *raftfsm.UnreadableCommand
 	if (errors.Is(err, base.ErrCorrupt) || errors.Is(err, base.ErrDamaged)) && !errors.As(err, &unreadable) {
-		r.damaged(err)
+		if !r.stoppedByLoss() {
+			r.damaged(err)
+		}
 		return
 	}
 	r.host.Fatal(fmt.Errorf("replica %s of %s: %w", r.Replica, r.ID, err))

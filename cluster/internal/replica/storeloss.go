@@ -28,9 +28,26 @@ func (r *Replica) RepairStore() (loss, err error) {
 	return loss, nil
 }
 
+// stoppedByLoss leaves a state machine that has failed on a missing file to RepairStore. Marking the
+// replica damaged would give up a snapshot and a log that may be whole, on all nodes at once.
+func (r *Replica) stoppedByLoss() bool {
+	if r.machine == nil {
+		return false // it is being opened
+	}
+	loss := r.storeLoss()
+	if loss != nil {
+		r.lostFiles.Store(&loss)
+		r.node.opts.FilesLost()
+	}
+	return loss != nil || r.Stale()
+}
+
 func (r *Replica) storeLoss() error {
 	if r.Stale() || r.Damaged() {
 		return nil // its store is given up already
+	}
+	if loss := r.lostFiles.Load(); loss != nil {
+		return *loss
 	}
 	store, release, err := r.machine.Store()
 	if err != nil {
