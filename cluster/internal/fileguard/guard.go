@@ -13,10 +13,12 @@
 package fileguard
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -46,8 +48,9 @@ type Node interface {
 	RunningReplicas() []*replica.Replica
 	// SystemReplica is nil before the node belongs to a cluster.
 	SystemReplica() *system.System
-	// RepairIdentity writes the IDENTITY files again if one is not the node's, and says so.
-	RepairIdentity() (bool, error)
+	// EncodedIdentity is what both IDENTITY files should hold. It waits for a change that is being saved.
+	EncodedIdentity() ([]byte, error)
+	RewriteIdentity() error
 	SaveIdentity(dir string) error
 	// CountRepair is called for each loss that was repaired.
 	CountRepair()
@@ -209,7 +212,7 @@ func (g *Guard) repairFiles() (lost []string, _ error) {
 		_ = g.lock.Close() // it locks nothing any more
 		g.lock, lost = lock, append(lost, path)
 	}
-	if repaired, err := g.node.RepairIdentity(); err != nil {
+	if repaired, err := g.repairIdentity(); err != nil {
 		g.opts.Logger.Error("an IDENTITY file was deleted or replaced, and cannot be written again", "error", err)
 	} else if repaired {
 		lost = append(lost, filepath.Join(g.opts.DataDir, "IDENTITY"))
@@ -221,6 +224,19 @@ func (g *Guard) repairFiles() (lost []string, _ error) {
 	g.writing.Store(true)
 	paths, err := log.Restore()
 	return append(lost, paths...), err
+}
+
+// repairIdentity writes the IDENTITY files again if one is not the node's, and says so.
+func (g *Guard) repairIdentity() (bool, error) {
+	for _, name := range []string{"IDENTITY", "IDENTITY.copy"} {
+		before, _ := g.node.EncodedIdentity() // it was encoded when it was saved
+		raw, err := os.ReadFile(filepath.Join(g.opts.DataDir, name))
+		after, _ := g.node.EncodedIdentity()
+		if errors.Is(err, fs.ErrNotExist) || err == nil && !bytes.Equal(raw, before) && bytes.Equal(before, after) {
+			return true, g.node.RewriteIdentity()
+		}
+	}
+	return false, nil
 }
 
 func (g *Guard) repairStores() (lost []string, _ error) {
