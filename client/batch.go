@@ -31,6 +31,10 @@ type Mutation struct {
 	cell
 	pb    *keelstatepb.Mutation
 	bytes int
+	// absorbed marks an add that changes nothing when it is repeated.
+	absorbed bool
+	// prepared marks an accumulator that PrepareAdd has computed from the stored one.
+	prepared bool
 }
 
 // Precondition must hold before the first mutation of its batch. The handles'
@@ -106,6 +110,10 @@ type Result struct {
 	// Parts has one entry per shard, in the order of the shards' first keys. A
 	// shard that was merged during the call may have several.
 	Parts []PartResult
+	// Skipped is how many records of an Owner's batch had mutations left out, because their key
+	// groups have them already. That is normal after a restart. If it is every record, check
+	// that the source has not begun again at lower offsets.
+	Skipped int
 }
 
 // PartResult is what became of a batch at one shard.

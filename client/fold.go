@@ -38,7 +38,9 @@ func (f *fold[In, Out]) Queue(b *ReadBatch, key any) *Future[Out] {
 
 // AddAllOp folds elements in, in order; none does nothing.
 func (f *fold[In, Out]) AddAllOp(key any, elements ...In) Mutation {
-	return elementsOp(&f.handle, f.elements, key, keelstatepb.MutationOp_MUTATION_OP_ADD, elements)
+	m := elementsOp(&f.handle, f.elements, key, keelstatepb.MutationOp_MUTATION_OP_ADD, elements)
+	m.absorbed = absorbsRepeats(f.decl.Function)
+	return m
 }
 
 // AddOp folds an element in.

@@ -30,20 +30,31 @@ type ownedBatch struct {
 	records []record
 	// first has the lowest offset of each partition, and next the one after the highest.
 	first, next owner.Offsets
-	position    *position
-	flush       bool
+	// passes has the newest pass of each partition whose offsets have gone back.
+	passes   map[string]*pass
+	position *position
+	flush    bool
 }
 
-// record is an offset plus 1 in a partition, or zero for none.
-type record struct {
+// sourceOffset is an offset plus 1 in a partition, or zero for none.
+type sourceOffset struct {
 	partition string
 	next      uint64
 }
 
+// record is where a mutation comes from.
+type record struct {
+	sourceOffset
+	pass *pass
+}
+
 // Record appends the mutations that one record of the source causes, and moves the position past
 // it. A key group that has the record already, from before a restart, does not get them again.
+// A job that computes mutations from what it reads must ask Owner.Has first, and pass over such a record.
+//
 // Offsets of a partition must ascend from batch to batch, and all mutations of a record belong in
-// one batch. Only a batch of an Owner has records.
+// one batch. Consecutive calls with the same offset are one record. A batch that goes back and
+// would count records twice is refused. Only a batch of an Owner has records.
 func (b *Batch) Record(partition string, offset uint64, ms ...Mutation) *Batch {
 	o := b.owned
 	switch {
@@ -58,7 +69,9 @@ func (b *Batch) Record(partition string, offset uint64, ms ...Mutation) *Batch {
 	if b.err != nil {
 		return b
 	}
-	switch next, known := o.next[partition]; {
+	next, known := o.next[partition]
+	from := record{sourceOffset{partition, offset + 1}, o.passOf(partition, offset, next)}
+	switch {
 	case !known && !utf8.ValidString(partition):
 		b.check(invalid("partition", "name it in UTF-8"), len(b.mutations))
 	case known && offset >= next:
@@ -70,7 +83,7 @@ func (b *Batch) Record(partition string, offset uint64, ms ...Mutation) *Batch {
 		o.records = append(o.records, record{})
 	}
 	for range ms {
-		o.records = append(o.records, record{partition, offset + 1})
+		o.records = append(o.records, from)
 	}
 	return b.Add(ms...)
 }
@@ -91,9 +104,10 @@ func (b *Batch) SetPosition(position []byte) *Batch {
 type ownedWrite struct {
 	owner *Owner
 	// given is how many mutations the caller gave; others advance idle key groups.
-	given int
-	step  uint64 // the owner's newest when it was planned
-	moves bool   // it has a position
+	given   int
+	skipped int    // records
+	step    uint64 // the owner's newest when it was planned
+	moves   bool   // it has a position
 	// awaited says that the goroutine that made the batch gets its result before it makes another.
 	// Only then may a refused batch be taken back; otherwise the next one could pass it.
 	awaited bool
@@ -188,6 +202,10 @@ func (o *Owner) planLocked(b *Batch, w *ownedWrite) (*Batch, error) {
 			return nil, e
 		}
 	}
+	var err error
+	if w.skipped, err = p.skip(own); err != nil {
+		return nil, err
+	}
 	if !w.moves {
 		return p.sent, nil
 	}
@@ -208,14 +226,33 @@ func (o *Owner) planLocked(b *Batch, w *ownedWrite) (*Batch, error) {
 	return p.sent, nil
 }
 
+// skip leaves out redelivered records, and counts them and those that place has left out.
+func (p *plan) skip(own *ownedBatch) (records int, err error) {
+	sent := p.sent.mutations
+	repeats, err := own.repeats(sent)
+	if err != nil {
+		return 0, err
+	}
+	for _, i := range repeats {
+		sent[i] = Mutation{}
+	}
+	skipped := map[sourceOffset]bool{}
+	for i, from := range own.records {
+		if sent[i].pb == nil {
+			skipped[from.sourceOffset] = true
+		}
+	}
+	if len(skipped) > 0 && !slices.ContainsFunc(sent, func(m Mutation) bool { return m.pb != nil }) {
+		p.sent.preconditions = nil // they held before these records, and need not hold after them
+	}
+	return len(skipped), nil
+}
+
 // place makes m the mutation i of what is sent, unless its key group has its record.
 func (p *plan) place(i int, m Mutation, from record) error {
-	g, err := m.keyGroup(p.m)
+	g, err := p.ownedGroup(&m.cell)
 	if err != nil {
-		return invalid("key", err.Error())
-	}
-	if !p.Owner.groups.Contains(g) {
-		return invalid("key", fmt.Sprintf("it is in key group %d, and the worker owns %s; write only the keys for which Owner.Owns is true", g, p.Owner.groups))
+		return err
 	}
 	at := int(g - p.Owner.groups.Lo)
 	old := p.places[at]
@@ -292,6 +329,7 @@ func (p *Pending) await(ctx context.Context) (Result, error) {
 
 // finish takes in the result of a batch, and returns it as the caller should see it.
 func (w *ownedWrite) finish(r Result, err error) (Result, error) {
+	r.Skipped = w.skipped
 	// unchanged: nothing was applied, for a reason that callers answer by trying again.
 	unchanged := true
 	for i := range r.Parts {

@@ -17,9 +17,9 @@ import (
 // groupsPerRequest keeps the operations on all key groups within a request's limits.
 const groupsPerRequest = 4096
 
-// Owner is a worker's hold on some key groups of a job. Its batches apply only while no other
-// worker has acquired them. It never acquires them again by itself. Goroutines may share it, but
-// one of them should make all batches that have a position.
+// Owner is a worker's hold on some key groups of a job. Its writes to a key group apply only while
+// no other worker has acquired that one. It never acquires them again by itself. Goroutines may
+// share it, but one of them should make all batches that have a position.
 type Owner struct {
 	job           *Job
 	groups        KeyGroups
@@ -85,6 +85,40 @@ func (o *Owner) Owns(key any) bool {
 	return cl.err != nil || err != nil || o.groups.Contains(g)
 }
 
+func (o *Owner) ownedGroup(cl *cell) (keygroup.Group, error) {
+	g, err := cl.keyGroup(o.m)
+	if err != nil {
+		return 0, invalid("key", err.Error())
+	}
+	if !o.groups.Contains(g) {
+		return 0, invalid("key", fmt.Sprintf("it is in key group %d, and the worker owns %s; "+
+			"use only the keys for which Owner.Owns is true", g, o.groups))
+	}
+	return g, nil
+}
+
+// Has reports whether the state of an owned key includes a record of the source, after the batches
+// that were started. After a restart that can be so for offsets from Offset on. A job that computes
+// its mutations from what it reads must pass over such a record, or it counts it twice. Has uses no
+// network. After a failed batch it returns the error that the next batch would get.
+func (o *Owner) Has(key any, partition string, offset uint64) (bool, error) {
+	cl := o.job.h.cell(key)
+	if cl.err != nil {
+		return false, cl.err
+	}
+	g, err := o.ownedGroup(&cl)
+	if err != nil {
+		return false, err
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.failed != nil {
+		return false, o.failed.clone()
+	}
+	at := o.places[g-o.groups.Lo]
+	return at.err == nil && offset < max(at.offsets[partition], o.read[partition]), at.err
+}
+
 // Position returns the position of a key group after the batches that were started. It is
 // empty if there is none or the group is not owned.
 func (o *Owner) Position(g keygroup.Group) []byte {
@@ -97,10 +131,14 @@ func (o *Owner) Position(g keygroup.Group) []byte {
 }
 
 // Offset returns where to read a partition of the source next: the lowest offset that any
-// owned key group lacks, or 0. It fails if the job's positions were not made by Batch.Record.
+// owned key group lacks, or 0. It fails if the job's positions were not made by Batch.Record,
+// and with ErrPosition from a failed batch until Reload.
 func (o *Owner) Offset(partition string) (uint64, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	if o.failed != nil && errors.Is(o.failed, ErrPosition) {
+		return 0, o.failed.clone()
+	}
 	lowest := uint64(math.MaxUint64)
 	for _, p := range o.places {
 		if p.err != nil {

@@ -15,7 +15,8 @@ import (
 
 // PrepareAdd reads the accumulator, after the client's earlier writes to it, and returns the
 // mutation that folds the elements in. Commit it with the condition. After ErrPrecondition another
-// write has come between; prepare it again. Put all elements of a key into one call per batch.
+// write has come between; prepare it again. Put all elements of a key into one call per batch;
+// a batch with two is refused. Leave out the elements of records for which Owner.Has is true.
 func (a *AggregatingFunc[In, Acc, Out]) PrepareAdd(ctx context.Context, key any, element In, more ...In) (Mutation, Precondition, error) {
 	if t := a.decl.TTL; t != nil && t.ReturnExpired {
 		return Mutation{}, Precondition{}, NewError(ErrUnsupported, OutcomeNotApplied, "ttl",
@@ -35,7 +36,35 @@ func (a *AggregatingFunc[In, Acc, Out]) PrepareAdd(ctx context.Context, key any,
 	for i := 0; i < len(more) && err == nil; i++ {
 		acc = a.f.Add(acc, more[i])
 	}
-	return target.SetOp(key, acc), unchanged, err
+	write := target.SetOp(key, acc)
+	write.prepared = true
+	return write, unchanged, err
+}
+
+// checkPrepared refuses two results of PrepareAdd for one accumulator. Both were computed from
+// the stored one, so the second would overwrite the elements of the first.
+func checkPrepared(ms []Mutation) error {
+	type accumulator struct {
+		state          uint32
+		key, namespace string
+		void           bool
+	}
+	seen := map[accumulator]bool{}
+	for i := range ms {
+		m := &ms[i]
+		if !m.prepared {
+			continue
+		}
+		a := accumulator{m.state, string(m.key), string(m.namespace.GetValue()), m.namespace == nil}
+		if seen[a] {
+			e := invalid("batch", "it has two results of PrepareAdd for one key, and the second would overwrite "+
+				"the first; give all elements of the key to one call")
+			e.Ordinal = i
+			return e
+		}
+		seen[a] = true
+	}
+	return nil
 }
 
 func (a *AggregatingFunc[In, Acc, Out]) readSettled(ctx context.Context, key any) (Item[Acc], error) {

@@ -58,6 +58,9 @@ func (c *Client) begin(ctx context.Context, b *Batch, during *era) ([]*part, err
 	if b.err != nil {
 		return nil, b.err
 	}
+	if err := checkPrepared(b.mutations); err != nil {
+		return nil, err
+	}
 	c.budget.called()
 	if err := c.Ready(ctx); err != nil {
 		return nil, err
