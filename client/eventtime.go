@@ -102,8 +102,18 @@ func (k *Keyspace) Watermark(ctx context.Context) (time.Time, error) {
 	if err != nil {
 		return time.Time{}, err
 	}
+	return k.client.watermarkOf(ctx, newest)
+}
+
+// Watermark returns the event time by which this state's values expire, as far as every shard has
+// reached it. It differs from the keyspace's if any of its states has an idle limit.
+func (h *handle) Watermark(ctx context.Context) (time.Time, error) {
+	return h.client.watermarkOf(ctx, h.decl.ID)
+}
+
+func (c *Client) watermarkOf(ctx context.Context, state uint32) (time.Time, error) {
 	var times []time.Time
-	err = k.client.askEach(ctx, newest, keelstatepb.QueryKind_QUERY_KIND_WATERMARK, KeyGroups{}, func(a groupAnswer) {
+	err := c.askEach(ctx, state, keelstatepb.QueryKind_QUERY_KIND_WATERMARK, KeyGroups{}, func(a groupAnswer) {
 		if times = append(times, time.Time{}); a.EventTimeMs != nil {
 			times[len(times)-1] = timeOf(*a.EventTimeMs)
 		}

@@ -59,6 +59,19 @@ func (d *Declaration) expires(timestamp uint64) uint64 {
 	return timestamp + d.TTL.Ms + 1
 }
 
+// showLate corrects the expiry of a value that was written into a period that a shorter TTL had
+// expired before. The state hides such a value at once, although the present TTL would keep it.
+// It gets its event time, which the watermark has passed.
+func (d *Declaration) showLate(c *feed.Change, clockMs uint64) {
+	if !d.TTL.EventTime || c.Op != feed.Set && c.Op != feed.Append && c.Op != feed.Put {
+		return
+	}
+	// The TTL is the one that the change was made under, because it cannot change during a feed.
+	if c.Expires > max(d.Expiry.EventTime(&d.TTL, clockMs), d.TTL.Ms) && c.Expires-d.TTL.Ms <= d.Expiry.Floor {
+		c.Expires -= d.TTL.Ms
+	}
+}
+
 // watched is a mutation that was just applied.
 type watched struct {
 	l       Layout

@@ -174,7 +174,7 @@ func startOf(q *GroupQuery, groups keygroup.Range) ([]place, error) {
 }
 
 // readChanges begins with the key groups that are furthest behind, so that none starves.
-func (l Layout) readChanges(r engine.Reader, q *Query, page *budget, a *GroupAnswer) error {
+func (l Layout) readChanges(r engine.Reader, d *Declaration, q *Query, page *budget, a *GroupAnswer) error {
 	places, err := startOf(q.Groups, a.Groups)
 	if err != nil {
 		return err
@@ -192,6 +192,9 @@ func (l Layout) readChanges(r engine.Reader, q *Query, page *budget, a *GroupAns
 			}
 		}
 		p.sequence = max(p.sequence, at.Sequence) // a stale replica may be behind the reader
+	}
+	for i := range a.Changes {
+		d.showLate(&a.Changes[i].Change, at.ClockMs)
 	}
 	slices.SortFunc(places, func(a, b place) int { return cmp.Compare(a.group, b.group) })
 	for _, p := range places {

@@ -156,7 +156,7 @@ func (l Layout) readGroups(r engine.Reader, d *Declaration, q *Query) (a Answer,
 	case QueryDueTimers:
 		err = l.readDueTimers(r, d, q, page, a.Groups)
 	case QueryChanges:
-		err = l.readChanges(r, q, page, a.Groups)
+		err = l.readChanges(r, d, q, page, a.Groups)
 	default:
 		a.Timestamp = d.Expiry.EventTime(&d.TTL, at.ClockMs)
 	}

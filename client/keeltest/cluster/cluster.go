@@ -59,6 +59,11 @@ type serving struct {
 // New starts a cluster that is stopped with the test.
 func New(t testing.TB, o Options) *Cluster {
 	t.Helper()
+	return newConfigured(t, o, func(*node.Options) {})
+}
+
+func newConfigured(t testing.TB, o Options, configure func(*node.Options)) *Cluster {
+	t.Helper()
 	if o.Nodes == 0 {
 		o.Nodes = 3
 	}
@@ -76,6 +81,7 @@ func New(t testing.TB, o Options) *Cluster {
 	c.nodes = testcluster.New(t, testcluster.Options{Nodes: o.Nodes, Shards: o.Shards, Engine: o.Engine, Unfounded: o.Unfounded || o.Restore != "",
 		Replication: o.Replication, Configure: func(i int, n *node.Options) {
 			n.GRPCAddr, n.Objects, n.ObjectsURI, n.Rescale = c.addresses[i], c.objects, c.uri, o.Rescale
+			configure(n)
 		}})
 	t.Cleanup(func() {
 		for i := range c.servers {

@@ -4,4 +4,5 @@ package cluster
 var (
 	Checkpoint = checkpoint
 	RollBack   = rollBack
+	Configured = newConfigured
 )

@@ -3,9 +3,13 @@ package replica
 import (
 	"context"
 	"errors"
+	"math"
 	"sync/atomic"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
 	"github.com/keelstate/keelstate/cluster/internal/sweeper"
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/engine/state"
@@ -19,7 +23,12 @@ type feeding struct {
 	known     atomic.Pointer[knownFeeds]
 	retention sweeper.Retention
 	trimming  atomic.Bool
+	// refreshes is held in part while a refresh is proposed, and whole while a TTL is changed. So
+	// no refresh is logged after a TTL without them, where a feed would not show it.
+	refreshes *semaphore.Weighted
 }
+
+const allRefreshes = math.MaxInt64
 
 // knownFeeds are those of one set of states, in the order of their ids.
 type knownFeeds struct {
@@ -56,6 +65,35 @@ func (r *Replica) lacksFeed(h *raftfsm.Header, v *meta.View, req *raftfsm.Reques
 		}
 	}
 	return false
+}
+
+// proposeRefresh logs a command that refreshes values of a state, unless reads no longer do that.
+func (r *Replica) proposeRefresh(ctx context.Context, id engine.FamilyID, cmd []byte) error {
+	if r.feeding.refreshes.Acquire(ctx, 1) != nil {
+		return raftgroup.NotServed(ctx)
+	}
+	defer r.feeding.refreshes.Release(1)
+	if d := r.machine.Header().Declaration(id); d != nil && !d.TTL.RefreshOnRead {
+		return errExpiredMeanwhile // the read starts again under the new TTL
+	}
+	return r.repeatable(ctx, cmd)
+}
+
+// lateTimestamp returns the timestamp to log for a write in event time. One in a period that a
+// shorter TTL has expired is hidden by the shard's floor, which a merge may lower before the feed
+// is read. So it is dated back to where the present TTL expires it too, as far as 1970 allows.
+func lateTimestamp(h *raftfsm.Header, v *meta.View, d *state.Declaration, given uint64) uint64 {
+	if given == 0 || given > d.Expiry.Floor || d.TTL.Ms == 0 {
+		return given
+	}
+	now, source := d.Expiry.EventTime(&d.TTL, h.ClockMs), v.StateByID(uint32(d.ID))
+	if source == nil || now <= d.TTL.Ms {
+		return given
+	}
+	if settings, err := v.Feed(source); err != nil || !settings.On() {
+		return given
+	}
+	return min(given, now-d.TTL.Ms)
 }
 
 // declareFeed is declareForRead for the feed that a query expects.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster/internal/backup"
@@ -118,6 +119,7 @@ func (n *Manager) newReplica(rec *meta.Shard, self meta.Replica) *Replica {
 		ticking: make(chan struct{}, 1), Group: raftgroup.Group{ID: rec.ID, Replica: self.ReplicaID},
 		rng: keygroup.Range{Lo: keygroup.Group(rec.Lo), Hi: keygroup.Group(rec.Hi)},
 		dir: filepath.Join(n.ShardDir(rec.ID), fmt.Sprintf("%d", self.Generation))}
+	r.feeding.refreshes = semaphore.NewWeighted(allRefreshes)
 	r.backup = n.opts.Backup.NewShard(r, backup.ShardOptions{Group: &r.Group, Dir: r.dir, Birth: r.birth, Snapping: &r.snapping, KeptBytes: &r.keptBytes})
 	return r
 }

@@ -261,6 +261,10 @@ func (r *Replica) declareAll(ctx context.Context, v *meta.View) error {
 		return nil
 	}
 	if changes { // what has expired by now under the old TTL stays expired
+		if err := r.feeding.refreshes.Acquire(ctx, allRefreshes); err != nil {
+			return fmt.Errorf("declaring states in %s: %w: %w", r.ID, base.ErrNotReady, err)
+		}
+		defer r.feeding.refreshes.Release(allRefreshes)
 		if err := r.freshenClock(ctx, 0); err != nil {
 			return err
 		}

@@ -48,6 +48,8 @@ func (r *Replica) stampWrite(v *meta.View, req *raftfsm.Request) error {
 		}
 		if !d.TTL.EventTime {
 			m.Timestamp = clock.TimestampMs(wall, d.TTL.Ms)
+		} else {
+			m.Timestamp = lateTimestamp(h, v, d, m.Timestamp)
 		}
 		r.cleanup.accessed(d)
 	}

@@ -24,7 +24,7 @@ const (
 	readAttempts = 3
 )
 
-// errExpiredMeanwhile says that a value expired between a read and its refresh.
+// errExpiredMeanwhile says that a value expired, or its TTL changed, between a read and its refresh.
 var errExpiredMeanwhile = errors.New("a value expired before it was refreshed")
 
 // repeatable proposes a command that does no harm if it is applied twice, so every
@@ -59,7 +59,12 @@ func (r *Replica) proposeExpiry(ctx context.Context, action raftfsm.ExpiryAction
 		if action == raftfsm.ExpiryRefresh && !d.TTL.EventTime {
 			e.Timestamp = clock.TimestampMs(r.node.opts.WallClock(), d.TTL.Ms)
 		}
-		if err := r.repeatable(ctx, raftfsm.AppendExpiry(nil, clock.NowMs(), e)); err != nil {
+		if cmd := raftfsm.AppendExpiry(nil, clock.NowMs(), e); action == raftfsm.ExpiryRefresh {
+			err = r.proposeRefresh(ctx, d.ID, cmd)
+		} else {
+			err = r.repeatable(ctx, cmd)
+		}
+		if err != nil {
 			return err
 		}
 	}
