@@ -60,7 +60,7 @@ type FeedStart uint8
 const (
 	// FromNow begins with a page without changes. Every write that starts after it is in the feed.
 	FromNow FeedStart = iota
-	// FromOldest begins with the oldest changes that are retained.
+	// FromOldest begins with the oldest changes that are retained when the reader starts.
 	FromOldest
 	// FromContent begins with what the state holds, and continues with every later change.
 	FromContent
@@ -145,8 +145,12 @@ func (c *Change[K, V]) Removes(userKey K) bool {
 // never divided among pages. An idle feed gives pages without changes, about once a second and shard.
 type FeedPage[K, V any] struct {
 	Changes []Change[K, V]
-	// CaughtUp says that each key group has been read to its end at some time since the reader began.
+	// CaughtUp says that each key group has been read to its end since the reader began, and
+	// since its last outage.
 	CaughtUp bool
+	// Outages has the key groups that cannot be read at present. While there are any, pages
+	// keep coming, and CaughtUp is false.
+	Outages []FeedOutage
 
 	cursor feed.Cursor
 }
@@ -162,6 +166,7 @@ func (p FeedPage[K, V]) Cursor() string {
 func watch[K, V any](ctx context.Context, h *handle, o WatchOptions, keys Codec[K], value func([]byte) (V, error)) iter.Seq2[FeedPage[K, V], error] {
 	return decoded(h.readFeed(ctx, o), func(p wirePage) (FeedPage[K, V], error) {
 		page := FeedPage[K, V]{Changes: make([]Change[K, V], len(p.changes)), CaughtUp: p.caughtUp, cursor: p.cursor}
+		page.Outages = p.outages
 		for i, w := range p.changes {
 			page.Changes[i].keys = keys
 			if err := page.Changes[i].decode(w, h.decl.KeyType, value); err != nil {

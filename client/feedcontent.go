@@ -24,7 +24,8 @@ func (r *feedReader) readContent(ctx context.Context, runs feed.Runs) (feed.Runs
 	rest := groupsOf(runs)
 	for failures := 0; !rest.Empty(); {
 		// This finds a leader, and has it log the feed before the scan's instant.
-		if _, err := r.ask(ctx, keelstatepb.FeedStart_FEED_START_NOW, feed.Runs{runOf(rest, 0, 0)}, 0); err != nil {
+		_, _, err := r.poll(ctx, keelstatepb.FeedStart_FEED_START_NOW, feed.Runs{runOf(rest, 0, 0)}, false)
+		if err != nil {
 			return nil, err
 		}
 		before := rest.Lo

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"slices"
 	"sync"
 	"time"
 
@@ -24,13 +25,14 @@ type wirePage struct {
 	changes  []*keelstatepb.Change
 	cursor   feed.Cursor
 	caughtUp bool
+	outages  []FeedOutage
 }
 
 // feedPart is a page of some key groups, with their place after it.
 type feedPart struct {
 	changes []*keelstatepb.Change
 	runs    feed.Runs
-	// ended counts the key groups that have just been read to their end for the first time.
+	// ended counts the key groups that have just been read to their end, for the first time or after an outage.
 	ended int
 	err   error
 }
@@ -39,9 +41,10 @@ type feedPart struct {
 // consumer, so a reader that is not consumed costs the cluster nothing.
 type feedReader struct {
 	*Client
-	decl  Declaration
-	start feed.Cursor
-	parts chan feedPart
+	decl    Declaration
+	start   feed.Cursor
+	parts   chan feedPart
+	outages outages
 	// scanning has one slot. Shards are scanned in turn, because each scan holds an instant open.
 	scanning chan struct{}
 	running  sync.WaitGroup
@@ -50,37 +53,59 @@ type feedReader struct {
 func (h *handle) readFeed(ctx context.Context, o WatchOptions) iter.Seq2[wirePage, error] {
 	return func(yield func(wirePage, error) bool) {
 		r := &feedReader{Client: h.client, decl: h.decl, parts: make(chan feedPart), scanning: make(chan struct{}, 1)}
-		if err := r.open(ctx, o); err != nil {
+		r.outages.news = make(chan struct{}, 1)
+		err := r.open(ctx, o)
+		if err == nil {
+			err = r.fixOldest(ctx)
+		}
+		if err != nil {
 			yield(wirePage{}, harmless(err))
 			return
 		}
-		page := wirePage{cursor: r.start, caughtUp: o.Cursor == "" && o.Start == FromNow}
-		if page.caughtUp && !yield(page, nil) {
+		fromNow := o.Cursor == "" && o.Start == FromNow
+		page := wirePage{cursor: r.start, caughtUp: fromNow}
+		if fromNow && !yield(page, nil) {
 			return
 		}
 		ctx, stop := context.WithCancel(ctx)
 		defer r.running.Wait()
 		defer stop()
-		all := groupsOf(r.start.Runs)
-		r.spread(ctx, r.start.Runs, false)
-		for behind := all.Len(); ; {
-			var part feedPart
-			select {
-			case part = <-r.parts:
-			case <-ctx.Done():
-				part.err = deadlineError(ctx.Err(), OutcomeNotApplied)
-			}
+		r.spread(ctx, r.start.Runs, fromNow)
+		behind := 0
+		if !fromNow {
+			behind = groupsOf(r.start.Runs).Len()
+		}
+		for {
+			part := r.receive(ctx)
 			if part.err != nil {
 				yield(wirePage{}, harmless(part.err))
 				return
 			}
+			if page.changes = part.changes; len(part.runs) > 0 {
+				page.cursor.Runs = page.cursor.Runs.With(part.runs)
+			}
 			behind -= part.ended
-			page.changes, page.cursor.Runs, page.caughtUp = part.changes, page.cursor.Runs.With(part.runs), page.caughtUp || behind == 0
+			outages, setBack := r.outages.list()
+			page.outages, page.caughtUp = outages, behind+setBack == 0
 			if !yield(page, nil) {
 				return
 			}
 		}
 	}
+}
+
+// receive returns an empty part when there is news of an outage.
+func (r *feedReader) receive(ctx context.Context) (part feedPart) {
+	select {
+	case part = <-r.parts:
+	case <-r.outages.news:
+	case <-ctx.Done():
+		part.err = deadlineError(ctx.Err(), OutcomeNotApplied)
+		if outages, _ := r.outages.list(); len(outages) > 0 {
+			part.err = expired(ctx.Err(), outages[0].Err)
+		}
+	}
+	return part
 }
 
 func groupsOf(runs feed.Runs) KeyGroups {
@@ -120,13 +145,50 @@ func (r *feedReader) open(ctx context.Context, o WatchOptions) (err error) {
 		return invalid("start", "use FromNow, FromOldest or FromContent")
 	}
 	for o.Start == FromNow && !groups.Empty() {
-		a, err := r.ask(atLeader(ctx), keelstatepb.FeedStart_FEED_START_NOW, feed.Runs{runOf(groups, 0, 0)}, 0)
+		a, err := r.ask(atLeader(ctx), keelstatepb.FeedStart_FEED_START_NOW, feed.Runs{runOf(groups, 0, 0)}, 0, 1)
 		if err != nil {
 			return err
 		}
 		r.start.Runs, groups.Lo = r.start.Runs.Add(runOf(a.covered, feed.Following, a.token.Sequence)), a.covered.Hi
 	}
 	return nil
+}
+
+// fixOldest gives a sequence to the key groups that start at their oldest change. Without one, a
+// cursor could not tell that the retention has removed changes since.
+func (r *feedReader) fixOldest(ctx context.Context) error {
+	for _, run := range slices.Clone(r.start.Runs) {
+		for run.Phase == feed.Oldest && run.Lo < run.Hi {
+			a, err := r.ask(ctx, keelstatepb.FeedStart_FEED_START_OLDEST, feed.Runs{run}, 0, 1)
+			if err != nil {
+				return err
+			}
+			runs, err := positionAfter(a)
+			if err != nil {
+				return err
+			}
+			// The changes that came along are read again.
+			changes := a.GetChanges()
+			for i, c := range changes {
+				if g := c.GetKeyGroup(); i == 0 || g != changes[i-1].GetKeyGroup() {
+					runs = runs.With(feed.Runs{{Lo: g, Hi: g + 1, Sequence: c.GetSequence() - 1}})
+				}
+			}
+			r.start.Runs, run.Lo = r.start.Runs.With(runs), uint32(a.covered.Hi)
+		}
+	}
+	return nil
+}
+
+func positionAfter(a groupAnswer) (runs feed.Runs, err error) {
+	for _, w := range a.GetFeedPosition().GetRuns() {
+		groups := w.GetKeyGroups()
+		runs = append(runs, feed.Run{Lo: groups.GetLo(), Hi: groups.GetHi(), Sequence: w.GetSequence()})
+	}
+	if !runs.Cover(uint32(a.covered.Lo), uint32(a.covered.Hi)) {
+		return nil, newError(ErrInternal, OutcomeNotApplied, "the node answered without a position in the feed")
+	}
+	return runs, nil
 }
 
 // currentFeed returns a cursor without runs. The feed may be newer than the handle.
@@ -164,13 +226,14 @@ func (r *feedReader) resume(given feed.Cursor, groups KeyGroups, all bool) error
 	return nil
 }
 
-func (r *feedReader) ask(ctx context.Context, start keelstatepb.FeedStart, runs feed.Runs, wait time.Duration) (groupAnswer, error) {
+func (r *feedReader) ask(ctx context.Context, start keelstatepb.FeedStart, runs feed.Runs,
+	wait time.Duration, limit uint32) (groupAnswer, error) {
 	p := &keelstatepb.FeedPosition{ClusterId: r.start.Cluster, Incarnation: r.start.Incarnation, Feed: r.start.Feed}
 	for _, run := range runs {
 		p.Runs = append(p.Runs, &keelstatepb.FeedRun{KeyGroups: &keelstatepb.Range{Lo: run.Lo, Hi: run.Hi}, Sequence: run.Sequence})
 	}
 	a, err := r.askGroups(ctx, &keelstatepb.Query{State: r.decl.ID, Kind: keelstatepb.QueryKind_QUERY_KIND_CHANGES,
-		FeedStart: start, FeedPosition: p, Limit: changesPerPage}, groupsOf(runs), wait)
+		FeedStart: start, FeedPosition: p, Limit: limit}, groupsOf(runs), wait)
 	if err == nil && a.token.Incarnation != r.start.Incarnation {
 		err = feed.Expired(feed.RolledBack)
 	}
@@ -219,30 +282,20 @@ func (r *feedReader) follow(ctx context.Context, runs feed.Runs, ended bool) (er
 			return err
 		}
 	}
-	for wait := time.Duration(0); ; {
-		start := keelstatepb.FeedStart_FEED_START_POSITION
-		if runs[0].Phase == feed.Oldest {
-			start = keelstatepb.FeedStart_FEED_START_OLDEST
-		}
-		a, err := r.ask(ctx, start, runs, wait)
-		if err != nil {
+	for {
+		var a groupAnswer
+		if a, ended, err = r.poll(ctx, keelstatepb.FeedStart_FEED_START_POSITION, runs, ended); err != nil {
 			return err
 		}
 		if rest := runs.Within(uint32(a.covered.Hi), runs[len(runs)-1].Hi); len(rest) > 0 {
 			r.spread(ctx, rest, ended)
 		}
-		part := feedPart{changes: a.GetChanges()}
-		for _, w := range a.GetFeedPosition().GetRuns() {
-			part.runs = append(part.runs, feed.Run{Lo: w.GetKeyGroups().GetLo(), Hi: w.GetKeyGroups().GetHi(), Sequence: w.GetSequence()})
+		if runs, err = positionAfter(a); err != nil {
+			return err
 		}
-		if runs = part.runs; !runs.Cover(uint32(a.covered.Lo), uint32(a.covered.Hi)) {
-			return newError(ErrInternal, OutcomeNotApplied, "the node answered without a position in the feed")
-		}
+		part := feedPart{changes: a.GetChanges(), runs: runs}
 		if !ended && !a.GetMore() {
 			ended, part.ended = true, a.covered.Len()
-		}
-		if ended {
-			wait = r.pollWait()
 		}
 		next := time.Now().Add(busyFeedGap)
 		if !r.send(ctx, part) {

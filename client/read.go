@@ -85,6 +85,7 @@ func (c *Client) queryWaiting(ctx context.Context, groups keygroup.Range, querie
 			c.noteIncarnation(e)
 			return nil, explainOldOp(e)
 		}
+		noteRetry(ctx, why)
 		if !pause(ctx, pace.next(c, n, shard, node, e)) {
 			return nil, expired(ctx.Err(), why)
 		}

@@ -49,6 +49,9 @@ func (a *app) watchCommand() *cobra.Command {
 A line of kind Cursor follows them; --cursor continues after it. The state needs a
 feed: keelctl state declare --feed.
 
+While a shard cannot be read, watch keeps trying and prints a warning. Cursor lines
+then have caughtUp false, and name the key groups in outages.
+
 A cursor that has expired exits with 4; start again with --from content.`
 	f := c.Flags()
 	f.StringVar(&o.from, "from", "now", "where to start without a cursor: now, oldest (retained change) or content (all that the state holds)")
@@ -74,6 +77,9 @@ type watcher struct {
 	saved    string
 	savedAt  time.Time
 	caughtUp bool
+	// unread has the key groups that a warning has named, and outages their causes.
+	unread  []keel.KeyGroups
+	outages []string
 }
 
 func (w *watcher) options() (keel.WatchOptions, error) {
@@ -127,7 +133,10 @@ func (w *watcher) restart() string {
 }
 
 func (w *watcher) follow(ctx context.Context, o keel.WatchOptions) error {
+	started := w.explainSlowStart(ctx)
+	defer started()
 	for page, err := range w.client.Raw(w.decl).Watch(ctx, o) {
+		started()
 		if err != nil {
 			// A signal is how an endless watch ends. One with an end must not seem to have reached it.
 			if errors.Is(ctx.Err(), context.Canceled) && w.saved != "" && !w.untilCaughtUp && w.limit == 0 {
@@ -138,8 +147,9 @@ func (w *watcher) follow(ctx context.Context, o keel.WatchOptions) error {
 		if err := w.addChanges(page.Changes); err != nil {
 			return err
 		}
+		news := w.noteOutages(page.Outages) || page.CaughtUp != w.caughtUp
 		last := w.untilCaughtUp && page.CaughtUp || w.limit > 0 && w.printed >= w.limit
-		if last || w.pending.Len() > 0 || page.CaughtUp != w.caughtUp || time.Since(w.savedAt) >= idleCursorEvery {
+		if last || w.pending.Len() > 0 || news || time.Since(w.savedAt) >= idleCursorEvery {
 			if err := w.flush(ctx, page.Cursor(), page.CaughtUp); err != nil || last {
 				return err
 			}
@@ -169,7 +179,9 @@ func (w *watcher) addChanges(changes []rawChange) error {
 // flush prints the pending changes and their cursor, and only then stores the cursor.
 func (w *watcher) flush(ctx context.Context, cursor string, caughtUp bool) error {
 	if whole := (cliout.Printer{Out: &w.pending, Format: w.printer.Format}); !cliout.IsTable(whole.Format) {
-		if err := whole.Stream("Cursor").Print([]record{{{Name: "cursor", Value: cursor}, {Name: "caughtUp", Value: caughtUp}}}); err != nil {
+		line := record{{Name: "cursor", Value: cursor}, {Name: "caughtUp", Value: caughtUp},
+			{Name: "outages", Value: append([]string{}, w.outages...)}}
+		if err := whole.Stream("Cursor").Print([]record{line}); err != nil {
 			return err
 		}
 	}
