@@ -111,6 +111,89 @@ class Owners(JobTest):
         with self.fails("position_mismatch", "reload", PositionMismatch):
             batch(5).commit()
 
+    def test_a_job_that_reads_what_it_changes(self):
+        seen = self.space.value("seen", INT64)
+        for end in 10, 15:
+            owner = self.job.acquire()
+            # An atomic batch takes no idle key groups along, so the second run starts at 0 again.
+            count, batch = seen.get("a") or 0, owner.batch().atomic()
+            for offset in range(owner.offset("p"), end):
+                if not owner.has("a", "p", offset):
+                    batch.record("p", offset, seen.set_op("a", count := count + 1))
+            self.assertEqual((owner.has("b", "p", 0), owner.has("a", "other", 0)), (False, False))
+            batch.commit()
+            self.assertEqual((owner.has("b", "p", end - 1), owner.has("a", "p", end)), (True, False))
+        self.assertEqual(seen.get("a"), 15)
+        owner = self.job.acquire(range(1))
+        for text, args in ("Owner.owns", ("a", "p", 0)), ("offset: ", ("a", "p", -1)):
+            with self.fails("invalid_argument", text, InvalidArgument):
+                owner.has(*args)
+
+    def test_the_result_counts_skipped_records(self):
+        for end, skipped, total in (10, 0, 10), (5, 5, 10), (12, 10, 12):
+            adds = [self.counts.add_many_op([(key, 1)] * end) for key in "ab"]
+            result = self.job.acquire().batch().record_many("p", range(end), *adds).commit()
+            self.assertEqual((result.skipped, self.counts.get("a")), (skipped, total))
+
+    def test_records_that_come_twice_in_a_batch_count_once(self):
+        value, highest = self.space.value("v", INT64), self.space.reducing("highest", "max", INT64)
+        again, twice, counts = [*range(10), *range(5, 12)], [*range(10)] * 2, self.counts
+        # The number that the nth call writes or None, and the result or None for a refusal.
+        cases = {
+            "adds": (again, counts, lambda n, at: 1, None, 0),
+            "all adds": (twice, counts, lambda n, at: 1, None, 0),
+            "one add": ([0, 1, 2, 1, 3], counts, lambda n, at: 1, None, 0),
+            "increments": (again, value, lambda n, at: n + 1, None, 0),
+            "one among those of others": (again, counts, lambda n, at: 1 if at == 7 else None, None, 0),
+            "overwrites": (again, value, lambda n, at: at, 11, 5),
+            "overwrites that stop short": (again[:13], value, lambda n, at: at, 9, 3),
+            "a maximum": (again, highest, lambda n, at: at, 11, 5),
+            "consecutive calls": ([0, 0, 1, 1, 1], counts, lambda n, at: 1, 5, 0),
+            "any order": ([4, 0, 3, 1, 2], counts, lambda n, at: 1, 5, 0),
+            "two passes of increments": (twice, value, lambda n, at: n + 1, 20, 0),
+            "two passes that agree on one record": (twice, counts, lambda n, at: 1 + n // 10 * at, 65, 0),
+            "positions first": (twice, counts, lambda n, at: n // 10 or None, 10, 0),
+        }
+        for (name, (offsets, state, number, want, skipped)), bulk in itertools.product(cases.items(), (0, 1)):
+            key, batch = f"{name} {bulk}", self.job.acquire().batch()
+            many = state.set_many_op if state is value else state.add_many_op
+            pairs = [(key, number(n, at)) for n, at in enumerate(offsets)]
+            if bulk and all(amount is not None for _, amount in pairs):
+                batch.record_many(key, offsets, many(pairs))
+            else:
+                for n, (at, pair) in enumerate(zip(offsets, pairs)):
+                    batch.record(key, at, many([] if pair[1] is None else [pair])).record("other", n)
+            if want is None:
+                with self.fails("invalid_argument", f"{key}' goes back to .*twice", InvalidArgument):
+                    batch.commit()
+            else:
+                self.assertEqual(batch.commit().skipped, skipped, key)
+            self.assertEqual(state.get(key), want, key)
+        for offsets in range(10), again:  # what is stored is skipped, however often it comes
+            adds = counts.add_many_op([("restarted", 1)] * len(offsets))
+            self.job.acquire().batch().record_many("p", offsets, adds).commit()
+        self.assertEqual(counts.get("restarted"), 12)
+
+    def test_many_records_apply_one_after_the_other(self):
+        place = self.space.map("place", STRING, INT64)
+        for moves, skipped in ("abc", 0), ("abcde", 2):
+            leave, enter = moves[:-1], moves[1:]
+            result = self.job.acquire().batch().record_many(
+                "p", range(len(leave)), place.put_many_op(("k", name, None) for name in leave),
+                place.put_many_op(("k", name, 1) for name in enter)).commit()
+            self.assertEqual([name for name, here in place.items("k") if here], [moves[-1]])
+            self.assertEqual(result.skipped, skipped)
+
+    def test_an_interrupted_commit_needs_a_reload(self):
+        owner = self.job.acquire()
+        Tap(self).rule = lambda request: refusal("unavailable") if request.ownership.positions else PASS
+        with mock.patch("keelstate._batch.wait", side_effect=KeyboardInterrupt):
+            with self.assertRaises(KeyboardInterrupt):
+                owner.batch().record("p", 0, self.counts.add_op("a", 1)).commit()
+        for call in lambda: owner.offset("p"), lambda: owner.has("a", "p", 0), owner.batch().commit:
+            with self.fails("position_mismatch", "KeyboardInterrupt; call reload", PositionMismatch):
+                call()
+
     def test_positions_as_bytes(self):
         owner, group = self.job.acquire(), self.space.key_group("a")
         owner.batch().add(self.counts.add_op("a", 1), owner.advance_op(group ^ 1)).set_position(b"x").commit()

@@ -28,9 +28,14 @@ class PartResult:
 
 @dataclass(frozen=True)
 class Result:
-    """One part for each shard. A shard that was merged during the call may have several."""
+    """One part for each shard. A shard that was merged during the call may have several.
+
+    `skipped` is how many records of an owner's batch had mutations left out, because their key groups have
+    them already. If it is every record, check that the source has not begun again at lower offsets.
+    """
 
     parts: list[PartResult]
+    skipped: int = 0
 
 
 class BatchCore:

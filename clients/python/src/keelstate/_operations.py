@@ -1,6 +1,6 @@
 """Encoded mutations and queries, with the hashes of their keys. Handles make them for batches."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Generic, TypeVar
 
@@ -18,6 +18,14 @@ class Mutations:
 
     def __len__(self) -> int:
         return len(self._encoded)
+
+
+def by_row(columns: Sequence[Mutations]) -> Mutations:
+    """Return the first mutation of each, then the second of each, and so on. They are equally long."""
+    encoded, hashes = [b""] * sum(map(len, columns)), [0] * sum(map(len, columns))
+    for at, column in enumerate(columns):
+        encoded[at::len(columns)], hashes[at::len(columns)] = column._encoded, column._hashes
+    return Mutations(encoded, hashes)
 
 
 @dataclass(frozen=True, repr=False)

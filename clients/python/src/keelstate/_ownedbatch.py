@@ -8,20 +8,16 @@ from typing import Any, Self
 from ._batch import BatchCore, Result, summary
 from ._era import Era
 from ._errors import Error, OutcomeUnknown, PartlyApplied, PositionMismatch, invalid
-from ._operations import Mutations
-from ._owner import OwnerCore, check_partition
+from ._operations import Mutations, by_row
+from ._owner import MAX_OFFSET, OwnerCore, check_offset, check_partition
 from ._positions import Position, check_size
 from ._progress import Move, Source
+from ._repeats import Record
 from ._writer import Flight
 from .v1 import state_pb2 as pb
 
-_MAX_OFFSET = (1 << 64) - 2
 # Callers answer these by sending the batch again.
 _TRY_AGAIN = ("precondition_failed", "session_ended")
-
-
-def _bad_offset(offset: object) -> Error:
-    return invalid(f"use an int from 0 to {_MAX_OFFSET}, not {reprlib.repr(offset)}", "offset")
 
 
 class OwnedBatchCore(BatchCore):
@@ -32,6 +28,7 @@ class OwnedBatchCore(BatchCore):
         self._owner, self._source = owner, Source()
         self._step = 0  # the owner's newest when this was sent
         self._move: Move | None = None
+        self._skipped = 0  # records
         # Its maker gets the result before it makes another batch. Only then may a refused batch be
         # taken back; otherwise the next one could pass it.
         self._awaited = False
@@ -39,28 +36,35 @@ class OwnedBatchCore(BatchCore):
     def record(self, partition: str, offset: int, *mutations: pb.Mutation | Mutations) -> Self:
         """Append the mutations that one record of the source causes, and move the position past it.
 
-        A key group that has the record already does not get them again. The offsets of a partition must
-        ascend from batch to batch, and all mutations of a record belong in one batch.
+        A key group that has the record already does not get them again. A job that computes mutations from
+        what it reads must ask Owner.has first, and pass over such a record.
+
+        The offsets of a partition must ascend from batch to batch, and all mutations of a record belong in
+        one batch. Consecutive calls with the same offset are one record. A batch that goes back and would
+        count records twice is refused.
         """
-        if type(offset) is not int or not 0 <= offset <= _MAX_OFFSET:
-            raise _bad_offset(offset)
-        added = self._add_records(partition, offset, offset, mutations)
-        self._source.records += [(partition, offset)] * added
+        check_offset(offset)
+        records = self._add_records(partition, [offset], mutations)
+        self._source.records += records * (len(self._mutations) - len(self._source.records))
         return self
 
     def record_many(self, partition: str, offsets: Iterable[int], *mutations: Mutations) -> Self:
-        """Append many records. Each result of a *_many_op method has one mutation for each offset."""
+        """Append many records. Each result of a *_many_op method has one mutation for each offset.
+
+        All mutations of a record come before those of the next, as with a call of record for each.
+        """
         if not isinstance(offsets, Iterable):
             raise invalid(f"use a list or range of offsets, not {reprlib.repr(offsets)}", "offsets")
         offsets = list(offsets)
-        if offsets and (set(map(type, offsets)) != {int} or min(offsets) < 0 or max(offsets) > _MAX_OFFSET):
-            raise _bad_offset(next(o for o in offsets if type(o) is not int or not 0 <= o <= _MAX_OFFSET))
+        if offsets and (set(map(type, offsets)) != {int} or min(offsets) < 0 or max(offsets) > MAX_OFFSET):
+            for offset in offsets:
+                check_offset(offset)
         if not all(isinstance(many, Mutations) and len(many) == len(offsets) for many in mutations):
             raise invalid(f"use results of *_many_op methods that each have {len(offsets)} mutations, "
                           "one for each offset", "mutations")
         if offsets:
-            self._add_records(partition, min(offsets), max(offsets), mutations)
-            self._source.records += [(partition, offset) for offset in offsets] * len(mutations)
+            records = self._add_records(partition, offsets, [by_row(mutations)])
+            self._source.records += [record for record in records for _ in mutations]
         return self
 
     def set_position(self, position: bytes) -> Self:
@@ -72,29 +76,39 @@ class OwnedBatchCore(BatchCore):
         self._source.position = Position(bytes(position))
         return self
 
-    def _add_records(self, partition: str, lowest: int, highest: int,
-                     mutations: Iterable[pb.Mutation | Mutations]) -> int:
-        """Return how many mutations were added. The caller appends their records."""
+    def _add_records(self, partition: str, offsets: list[int],
+                     mutations: Iterable[pb.Mutation | Mutations]) -> list[Record]:
+        """Return the records of the offsets. The caller appends one to the source for each mutation."""
         source, before = self._source, len(self._mutations)
         if type(partition) is not str or partition not in source.next:
             check_partition(partition)
         self.add(*mutations)
-        source.first[partition] = min(lowest, source.first.get(partition, lowest))
-        source.next[partition] = max(highest + 1, source.next.get(partition, 0))
         source.records += [None] * (before - len(source.records))
-        return len(self._mutations) - before
+        return source.note(partition, offsets)
+
+    def _announce(self) -> None:
+        """Note a call at once. A task that is cancelled before its first step runs none of its code."""
+        if self._source.first and not self._sent:
+            with self._owner._lock:
+                self._owner._announced[id(self._source)] = self._source
+
+    def _function_of(self, state: int) -> str:
+        declaration = self._api.declarations.get(state)
+        return declaration.function if declaration else ""
 
     async def _send(self, era: Era, deadline: float) -> Flight:
         owner, api = self._owner, self._api
         moves = bool(self._source.next or self._source.position)
         try:
+            with owner._lock:
+                owner._check_order(self._source)
             async with owner._turns.take(deadline, "an earlier batch of the owner"):
                 with api.connection.eras.writing(era):
                     content = await self._content(deadline)
                     with owner._lock:
                         owner._check_usable()
-                        content, self._move = owner._progress.plan(
-                            content, self._source, owner._claim(owner._step + 1))
+                        content, self._move, self._skipped = owner._progress.plan(
+                            content, self._source, owner._claim(owner._step + 1), self._function_of)
                         if moves := self._move is not None:
                             owner._step, owner._latest = owner._step + 1, self._move
                         self._step = owner._step
@@ -105,7 +119,14 @@ class OwnedBatchCore(BatchCore):
 
     async def _finish(self, flight: Flight, deadline: float) -> Result:
         self._awaited = True
-        return await super()._finish(flight, deadline)
+        try:
+            return await super()._finish(flight, deadline)
+        except Error:
+            raise
+        except BaseException as e:  # cancelled or interrupted, so nobody will learn the outcome
+            owner = self._owner
+            with owner._lock:
+                raise owner._fail(e, lost=self._move is not None and self._step >= owner._loaded_at)
 
     async def _outcome(self, flight: Flight, deadline: float) -> Result:
         try:
@@ -141,7 +162,7 @@ class OwnedBatchCore(BatchCore):
         """Leave out the mutations that advance idle key groups, which the caller has not given."""
         given = len(self)
         return Result([dataclasses.replace(part, ordinals=[n for n in part.ordinals if n < given])
-                       for part in result.parts])
+                       for part in result.parts], self._skipped)
 
 
 async def flush_owner(owner: OwnerCore[Any]) -> None:

@@ -1,6 +1,8 @@
 """Jobs, and a worker's hold on key groups of one. See docs/ownership.md."""
 
+import itertools
 import os
+import reprlib
 import socket
 import threading
 import time
@@ -15,7 +17,7 @@ from ._errors import Error, Fenced, PositionMismatch, invalid, with_reason
 from ._groups import ask_each, checked_groups, share
 from ._keygroups import key_hashes
 from ._positions import Position, parse_offsets
-from ._progress import Move, Place, Progress, advance
+from ._progress import Move, Place, Progress, Source, advance, not_owned
 from ._router import Pace
 from ._states import K
 from ._times import time_of
@@ -27,6 +29,7 @@ W = TypeVar("W", bound="OwnerCore[Any]")
 
 _GROUPS_PER_REQUEST = 4096
 _MAX_LABEL_BYTES = 256
+MAX_OFFSET = (1 << 64) - 2
 
 
 @dataclass(frozen=True)
@@ -105,16 +108,37 @@ class OwnerCore(Generic[K]):
         self._progress = Progress(key_groups, {})
         self._step = self._loaded_at = 0  # the newest step, and that of the last reload
         self._latest: Move | None = None  # of the newest batch with a position
+        self._announced: dict[int, Source] = {}  # by id, in order: of calls whose coroutines have not run
         self._failed: Error | None = None  # ends every batch: for ever if it is Fenced, else until a reload
 
     def owns(self, key: K) -> bool:
         """Say whether a key of the job's keyspace is in the owner's key groups."""
-        return self._hashes[self._job._keys.encode(key)] % self._count in self.key_groups
+        return self._group(key) in self.key_groups
+
+    def has(self, key: K, partition: str, offset: int) -> bool:
+        """Say whether the state of an owned key includes a record, after the batches that were started.
+
+        After a restart that can be so for offsets from `offset` on. A job that computes its mutations from
+        what it reads must pass over such a record, or it counts it twice. This uses no network. After a
+        failed batch it raises what the next batch would.
+        """
+        check_partition(partition)
+        check_offset(offset)
+        if (group := self._group(key)) not in self.key_groups:
+            raise not_owned(group, self.key_groups)
+        with self._lock:
+            self._check_usable()
+            return self._progress.has(group, partition, offset)
 
     def offset(self, partition: str) -> int:
-        """Return where to read a partition next: the lowest offset that an owned key group lacks, or 0."""
+        """Return where to read a partition next: the lowest offset that an owned key group lacks, or 0.
+
+        After a failed batch it raises PositionMismatch until a reload.
+        """
         check_partition(partition)
         with self._lock:
+            if isinstance(self._failed, PositionMismatch):
+                self._check_usable()
             return self._progress.offset(partition)
 
     def position(self, key_group: int) -> bytes:
@@ -127,6 +151,9 @@ class OwnerCore(Generic[K]):
         """Write nothing. In a batch with set_position, give that to a key group without other mutations."""
         self._check_owned(key_group)
         return advance(self._job._id, key_group)
+
+    def _group(self, key: K) -> int:
+        return self._hashes[self._job._keys.encode(key)] % self._count
 
     def _check_owned(self, key_group: int) -> None:
         if type(key_group) is not int or key_group not in self.key_groups:
@@ -157,6 +184,7 @@ class OwnerCore(Generic[K]):
             self._progress = Progress(
                 self.key_groups, {o.key_group: Place(o.step, shared[o.position]) for o in stored})
             self._failed, self._latest, self._loaded_at = None, None, step
+            self._announced.clear()
 
     async def _reload(self) -> None:
         async with self._turns.take(self._api.connection.deadline(), "an earlier batch of the owner"):
@@ -175,6 +203,20 @@ class OwnerCore(Generic[K]):
     def _check_usable(self) -> None:
         if self._failed:
             raise type(self._failed)(*self._failed.args)
+
+    def _check_order(self, source: Source) -> None:
+        """Refuse a batch that would pass the records of an earlier call whose coroutine has not run."""
+        if id(source) not in self._announced:
+            return
+        earlier = list(itertools.takewhile(lambda other: other is not source, self._announced.values()))
+        del self._announced[id(source)]
+        for other in earlier:
+            if shared := other.first.keys() & source.first.keys():
+                del self._announced[id(other)]
+            if any(other.first[partition] < source.first[partition] for partition in shared):
+                raise PositionMismatch("position_mismatch", "an earlier commit was cancelled before it "
+                                       "began, or has not been awaited; call reload, and read the source "
+                                       "again from the stored position")
 
     def _fail(self, error: BaseException, lost: bool) -> BaseException:
         """Return the error as the caller should see it. `lost` says that the positions are now unknown."""
@@ -195,6 +237,11 @@ def check_partition(partition: str) -> None:
         partition.encode()
     except (AttributeError, UnicodeError):
         raise invalid(f"use a str that is valid UTF-8, not {partition!r:.100}", "partition") from None
+
+
+def check_offset(offset: int) -> None:
+    if type(offset) is not int or not 0 <= offset <= MAX_OFFSET:
+        raise invalid(f"use an int from 0 to {MAX_OFFSET}, not {reprlib.repr(offset)}", "offset")
 
 
 def _cause(error: Error) -> Error:

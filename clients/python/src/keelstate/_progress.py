@@ -4,12 +4,14 @@ It does no I/O. docs/ownership.md has the rules.
 """
 
 import time
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from ._errors import invalid
+from ._errors import Error, invalid
 from ._parts import MAX_MUTATIONS, Content
 from ._positions import Offsets, Position, check_size, merged
+from ._repeats import Pass, Record, repeats
 from ._wire import VARINT
 from .v1 import jobs_pb2
 from .v1 import state_pb2 as pb
@@ -30,12 +32,33 @@ class Place(NamedTuple):
 class Source:
     """What a batch of an owner says about the job's source."""
 
-    # The partition and offset of each mutation, up to the last one that has any.
-    records: list[tuple[str, int] | None] = field(default_factory=list)
+    records: list[Record | None] = field(default_factory=list)  # of each mutation, up to the last with one
     first: Offsets = field(default_factory=dict)  # the lowest offset of each partition
     next: Offsets = field(default_factory=dict)  # the one after the highest
+    passes: dict[str, Pass] = field(default_factory=dict)  # the newest of each partition that has gone back
     position: Position | None = None
     flush: bool = False
+
+    def note(self, partition: str, offsets: list[int]) -> list[Record]:
+        """Take in some records, in their order."""
+        seen, run = self.next.get(partition, 0), self.passes.get(partition)
+        records: list[Record] = []
+        for offset in offsets:
+            if offset + 1 < (run.next if run else seen):
+                run = self.passes[partition] = Pass(seen)
+            if run:
+                run.next = offset + 1
+            if offset >= seen:
+                seen = offset + 1
+            records.append((partition, offset, run))
+        self.first[partition] = min(min(offsets), self.first.get(partition, seen))
+        self.next[partition] = seen
+        return records
+
+    def skipped(self, sent: list[int]) -> int:
+        """Count the records that have a mutation whose ordinal is not sent."""
+        left_out = set(range(len(self.records))).difference(sent)
+        return len({record[:2] for ordinal in left_out if (record := self.records[ordinal])})
 
 
 @dataclass
@@ -57,15 +80,28 @@ class Progress:
         lowest = min(place.position.offsets.get(partition, 0) for place in self.places.values())
         return max(lowest, self.read.get(partition, 0))
 
-    def plan(self, content: Content, source: Source,
-             claim: jobs_pb2.Ownership) -> tuple[Content, Move | None]:
-        """Return what to send under the claim, and take it as applied. If this raises, nothing changes."""
+    def has(self, group: int, partition: str, offset: int) -> bool:
+        stored = self.places[group].position.offsets
+        return offset < max(stored.get(partition, 0), self.read.get(partition, 0))
+
+    def plan(self, content: Content, source: Source, claim: jobs_pb2.Ownership,
+             function_of: Callable[[int], str]) -> tuple[Content, Move | None, int]:
+        """Return what to send under the claim, its move, and how many records are skipped.
+
+        It is taken as applied. If this raises, nothing changes.
+        """
         self._check(content, source)
         target = source.position
         if source.next or source.flush and self.read:
             target = Position.of(merged(self.read, source.next), own=True)
         mutations, groups = list(content.mutations), list(content.groups)
         ordinals = self._unapplied(groups, source.records)
+        if source.passes:
+            records = [(n, record) for n in ordinals if n < len(source.records)
+                       and (record := source.records[n]) and record[0] in source.passes]
+            repeated = repeats(records, mutations, function_of)
+            ordinals = [n for n in ordinals if n not in repeated]
+        skipped = source.skipped(ordinals) if len(ordinals) < len(groups) else 0
         touched, idle = {groups[ordinal] for ordinal in ordinals}, self._idle
         if target and target.own and not content.indivisible:
             along, idle = self._idle_groups(target, touched, MAX_MUTATIONS - len(mutations))
@@ -86,12 +122,12 @@ class Progress:
         guarded = content.condition_groups if ordinals else []  # a replayed batch needs no request
         sent = Content(mutations, groups, common, content.indivisible, guarded, ordinals)
         if target is None:
-            return sent, None
+            return sent, None, skipped
         move, self._idle = Move(self.read, self._idle, before), idle
         if target.own:
             self.read = target.offsets
         self.places.update((group, Place(claim.step, after[old])) for group, (_, old) in before.items())
-        return sent, move
+        return sent, move, skipped
 
     def undo(self, move: Move) -> None:
         self.read, self._idle = move.read, move.idle
@@ -107,12 +143,11 @@ class Progress:
                               "you read again", "offset")
         if not self.places.keys() >= set(content.groups):
             ordinal, group = next(pair for pair in enumerate(content.groups) if pair[1] not in self.places)
-            error = invalid(f"it is in key group {group}, and the worker owns {self.groups}; "
-                            "write only the keys for which Owner.owns is true", "key")
+            error = not_owned(group, self.groups)
             error.ordinal = ordinal
             raise error
 
-    def _unapplied(self, groups: list[int], records: list[tuple[str, int] | None]) -> list[int]:
+    def _unapplied(self, groups: list[int], records: list[Record | None]) -> list[int]:
         """Return the ordinals of the mutations whose key groups do not have their records yet."""
         ahead = {group: position.offsets for group in set(groups[:len(records)])
                  if not (position := self.places[group].position).own and position.data}
@@ -135,6 +170,11 @@ class Progress:
             if group not in touched and not self.places[group].position.covers(target):
                 along.append(group)
         return along, (self.groups.start, now + _IDLE_SECONDS)
+
+
+def not_owned(group: int, owned: range) -> Error:
+    return invalid(f"it is in key group {group}, and the worker owns {owned}; "
+                   "use only the keys for which Owner.owns is true", "key")
 
 
 def advance(job: int, group: int) -> pb.Mutation:
