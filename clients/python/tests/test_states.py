@@ -1,5 +1,5 @@
 import io
-from contextlib import closing, redirect_stdout
+from contextlib import closing, redirect_stdout, suppress
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
 from unittest import mock
@@ -76,6 +76,23 @@ class States(ClusterTest):
         stock.put("k", 4, "four")
         self.assertEqual([(stock.contains("k", n), stock.get("k", n)) for n in range(5)],
                          [(True, None), (True, ""), (False, None), (False, None), (True, "four")])
+
+    def test_conditions_on_map_entries(self):
+        stock, applied = self.space.map("m", STRING, STRING), self.space.list("applied", STRING)
+        stock.put_all("k", {"x": "x", "": "y", "empty": "", "null": None})
+        stock.namespace("w").put("k", "absent", "x")
+        for condition, holds_for in (
+            (stock.if_entry_absent, ["absent"]),
+            (stock.if_entry_present, ["x", "", "empty", "null"]),
+            (lambda *entry: stock.if_entry_equal(*entry, "x"), ["x"]),
+            (lambda *entry: stock.if_entry_equal(*entry, ""), ["empty"]),
+            (lambda *entry: stock.if_entry_equal(*entry, None), ["null"]),
+        ):
+            applied.clear("k")
+            for user_key in "x", "", "empty", "null", "absent":
+                with suppress(PreconditionFailed):
+                    self.client.commit(applied.add_op("k", user_key), conditions=[condition("k", user_key)])
+            self.assertEqual(applied.get("k"), holds_for)
 
     def test_reducing_and_aggregating(self):
         total = self.space.reducing("sum", "sum", INT64)

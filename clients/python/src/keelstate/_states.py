@@ -347,6 +347,17 @@ class MapCore(StateCore[K, V, tuple[U, V | None]], Generic[K, U, V]):
         return self._condition(pb.PRECONDITION_KIND_ABSENT, key,
                                has_user_key=True, user_key=self._user_keys.encode(user_key))
 
+    def if_entry_present(self, key: K, user_key: U) -> pb.Precondition:
+        """It holds for a null entry too."""
+        return self._condition(pb.PRECONDITION_KIND_PRESENT, key,
+                               has_user_key=True, user_key=self._user_keys.encode(user_key))
+
+    def if_entry_equal(self, key: K, user_key: U, value: V | None) -> pb.Precondition:
+        """With None it holds if the entry is present and null."""
+        kind = pb.PRECONDITION_KIND_NULL if value is None else pb.PRECONDITION_KIND_EQUAL
+        return self._condition(kind, key, value=None if value is None else self._values.encode(value),
+                               has_user_key=True, user_key=self._user_keys.encode(user_key))
+
     def if_entry_version(self, key: K, user_key: U, version: int) -> pb.Precondition:
         return self._condition(pb.PRECONDITION_KIND_VERSION, key, version=version,
                                has_user_key=True, user_key=self._user_keys.encode(user_key))
