@@ -1,15 +1,28 @@
 import asyncio
+import gc
 import inspect
 import io
+import itertools
 import unittest
+import weakref
 from contextlib import aclosing, redirect_stdout
 from datetime import datetime, timezone
 from pathlib import Path
 
 import keelstate
-from keelstate import FLOAT64, INT64, STRING, Error, OutcomeUnknown, aio
+from keelstate import FLOAT64, INT64, STRING, Error, OutcomeUnknown, PositionMismatch, aio
 from support import ENDPOINTS, until
 from tap import LOSE_ANSWER, Tap, refusal
+
+
+async def impatiently(items):
+    """Return the next item, after cancelling the wait for it at least once if it needs the network."""
+    for attempt in itertools.count():
+        waiting = asyncio.ensure_future(anext(items))
+        await asyncio.wait([waiting], timeout=attempt / 1000)
+        if not waiting.cancel():
+            return waiting.result()
+        await asyncio.wait([waiting])
 
 
 class Asyncio(unittest.IsolatedAsyncioTestCase):
@@ -110,6 +123,98 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
         await asyncio.wait([refused])
         await self.client.flush(0)  # the write was withdrawn
         self.assertEqual(await log.get("k"), [0, 1])
+
+    async def test_a_cancelled_commit_of_an_owner_needs_a_reload(self):
+        tap, counts = Tap(self), await self.space.reducing("counts", "sum", INT64)
+        owner = await (await self.space.job("j")).acquire()
+
+        def commit(offset, key):
+            return owner.batch().record("p", offset, counts.add_op(key, 1)).atomic().commit()
+
+        tap.rule, before = lambda request: refusal("overloaded", retryable=True), len(tap.requests)
+        cancelled = asyncio.create_task(commit(0, "a"))
+        await asyncio.to_thread(until, lambda: len(tap.requests) > before)
+        cancelled.cancel()
+        await asyncio.wait([cancelled])
+        tap.heal()
+        with self.assertRaisesRegex(PositionMismatch, "CancelledError; call reload"):
+            await commit(1, "b")
+        with self.assertRaises(PositionMismatch):
+            owner.offset("p")
+        await owner.reload()
+        for offset in range(owner.offset("p"), 2):
+            await commit(offset, "ab"[offset])
+        self.assertEqual(await counts.get_many(["a", "b"]), [1, 1])
+
+    async def test_no_batch_passes_a_commit_that_was_cancelled_before_it_began(self):
+        counts = await self.space.reducing("counts", "sum", INT64)
+        owner = await (await self.space.job("j")).acquire()
+
+        def batch(offset, partition="p"):
+            return owner.batch().record(partition, offset, counts.add_op("a", 1))
+
+        for send in aio.OwnedBatch.commit, aio.OwnedBatch.start:
+            asyncio.create_task(send(batch(0))).cancel()
+            await batch(0, send.__name__).commit()
+            with self.assertRaisesRegex(PositionMismatch, "cancelled before it began"):
+                await batch(1).commit()
+            await owner.reload()
+        asyncio.create_task(batch(0).commit()).cancel()
+        await asyncio.gather(*(batch(offset).commit() for offset in range(5)))  # the same record may follow
+        self.assertEqual(await counts.get("a"), 7)
+
+    async def test_iterators_continue_after_a_cancelled_wait(self):
+        stock = await self.space.map("m", INT64, INT64, feed=keelstate.Feed())
+        rules, entries = self.client.broadcast(self.name, STRING, INT64), dict.fromkeys(range(2500), 1)
+        await stock.put_all("k", entries)
+        for items in stock.items("k"), stock.items("k", reverse=True), stock.scan():
+            self.assertEqual(len({repr(await impatiently(items)) for _ in entries}), len(entries))
+            self.assertIsNone(await anext(items, None))
+
+        async with aclosing(stock.watch(start="content")) as pages:
+            seen = []
+            for more in range(2500, 2503):
+                await stock.put("k", more, 1)
+                while more not in seen:
+                    seen += [change.user_key for change in (await impatiently(pages)).changes]
+            self.assertEqual(seen, list(range(2503)))
+
+        await rules.put("a", 1)
+        async with aclosing(rules.watch()) as updates:
+            await impatiently(updates)
+            with self.assertRaises(TimeoutError):
+                await asyncio.wait_for(anext(updates), 0.01)
+            await rules.put("b", 2)
+            self.assertEqual((await anext(updates)).entries, {"b": 2})
+
+    async def test_an_iterator_leaves_no_task_and_does_not_end_in_silence(self):
+        rules = self.client.broadcast(self.name, STRING, INT64)
+        await rules.put("a", 1)
+
+        async def abandoned_wait():
+            updates, before = rules.watch(), asyncio.all_tasks()
+            await anext(updates)
+            waiting = asyncio.ensure_future(anext(updates))
+            await asyncio.wait([waiting], timeout=0)
+            with self.assertRaisesRegex(RuntimeError, "another task"):
+                await anext(updates)
+            waiting.cancel()
+            await asyncio.wait([waiting])
+            (reading,) = asyncio.all_tasks() - before
+            return updates, reading
+
+        updates, reading = await abandoned_wait()
+        await updates.aclose()
+        self.assertEqual((reading.cancelled(), await anext(updates, None)), (True, None))
+
+        updates, reading = await abandoned_wait()
+        reading.cancel()
+        with self.assertRaisesRegex(Error, "^closed.*new iterator"):
+            await anext(updates)
+
+        updates, reading = await abandoned_wait()
+        updates = weakref.ref(updates)
+        await asyncio.to_thread(until, lambda: gc.collect() >= 0 and updates() is None and reading.done())
 
     async def test_join_with_a_coroutine(self):
         join, rows = await self.space.join("j", "inner", INT64, INT64), asyncio.Queue()

@@ -140,6 +140,60 @@ class Feeds(FeedTest):
         blobs.clear("a")
         self.assertEqual([c.op for c in self.retained(blobs, cursor=current)], ["clear"])
 
+    def test_the_first_cursor_from_oldest_has_a_place_in_every_shard(self):
+        self.append(0)
+        self.take(self.watch(start="oldest"))
+        self.follow(self.watch(cursor=self.cursor), 0)
+
+        brief = self.space.value("brief", INT64, feed=Feed(timedelta(seconds=1)))
+        first = next(self.watch(brief, start="oldest")).cursor
+        self.client.batch().add(brief.set_many_op((key, 1) for key in KEYS)).commit()
+
+        def expired(key):
+            group = self.space.key_group(key)
+            try:
+                self.assertTrue(self.retained(brief, cursor=first, key_groups=range(group, group + 1)))
+            except CursorExpired:
+                return True
+
+        for key in min(KEYS, key=self.space.key_group), max(KEYS, key=self.space.key_group):
+            until(lambda: expired(key))
+
+    def test_an_outage_is_named(self):
+        begin, last = Attempt.begin, self.client.key_groups() - 1
+        self.take(pages := self.watch())
+        span = self.client._api.router.topology.layout.find(last)
+
+        def misdirect(attempt, method, request, reply):
+            if method == "State/Read" and request.shard == span.shard:
+                request.shard = 1000
+            return begin(attempt, method, request, reply)
+
+        with mock.patch.object(Attempt, "begin", misdirect):
+            until(lambda: span.shard in [outage.shard for outage in self.take(pages).outages])
+            page = self.take(pages)
+            outage = page.outages[-1]
+            self.assertEqual((page.caught_up, outage.key_groups, outage.error.reason),
+                             (False, range(span.lo, span.hi), "no_such_shard"))
+            self.append(0)
+        while not (page := self.take(pages)).caught_up:
+            pass
+        self.assertEqual(page.outages, [])
+        self.follow(pages, 0)
+
+    def test_a_late_write_that_a_shorter_ttl_had_expired(self):
+        def at(second):
+            return datetime.fromtimestamp(second, timezone.utc)
+
+        self.space.value("v", INT64, ttl=TTL(timedelta(seconds=10), event_time=True))
+        self.space.advance_watermark(at(100))
+        value = self.space.value("v", INT64, ttl=TTL(timedelta(hours=1), event_time=True), feed=Feed())
+        for second in 90, 91:
+            value.at(at(second)).set(str(second), second)
+        self.assertEqual(value.watermark(), at(100))
+        copy = [c.value for c in self.retained(value, start="oldest") if c.expires > at(100)]
+        self.assertEqual((copy, [item.value for item in value.scan()]), ([91], [91]))
+
     def test_refusals(self):
         cursor = next(self.watch(key_groups=range(2))).cursor
         foreign = str(dataclasses.replace(parse_cursor(cursor), cluster=b"other"))

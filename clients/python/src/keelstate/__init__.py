@@ -10,6 +10,7 @@ from ._errors import (
     CursorExpired, Error, Fenced, InvalidArgument, OutcomeUnknown, PartlyApplied, PositionMismatch,
     PreconditionFailed, QuotaExceeded)
 from ._feed import Change, FeedPage
+from ._feedreader import FeedOutage
 from ._join import JoinDecodeError, JoinRow
 from ._joinsend import JoinRecord, JoinRefused
 from ._joinwrite import JoinWrite
@@ -27,7 +28,7 @@ __all__ = [
     "Batch", "Mutations", "Pending", "Result", "PartResult", "ReadBatch", "Query", "Answer",
     "Join", "Joiner", "JoinRecord", "JoinRow", "Broadcast", "Update", "Mirror", "OperatorList",
     "Job", "Owner", "OwnedBatch", "GroupOwner", "EventTimers", "ProcessingTimers", "Timer",
-    "Bounds", "Feed", "FeedPage", "Change", "JoinWrite",
+    "Bounds", "Feed", "FeedPage", "FeedOutage", "Change", "JoinWrite",
     "Codec", "BOOL", "BYTES", "FLOAT64", "INT32", "INT64", "JSON", "RAW_JSON", "STRING", "tuple_of",
     "Error", "InvalidArgument", "OutcomeUnknown", "PartlyApplied", "PreconditionFailed",
     "JoinDecodeError", "JoinRefused", "Fenced", "PositionMismatch", "CursorExpired", "QuotaExceeded",

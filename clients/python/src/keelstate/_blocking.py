@@ -11,7 +11,7 @@ from ._client import connect
 from ._codecs import Codec
 from ._errors import Error
 from ._feed import FeedPage, Start
-from ._groups import share
+from ._groups import share, watermark_of
 from ._join import JoinCore, JoinerCore, JoinRow, L
 from ._joinsend import JoinRecord
 from ._joinwrite import JoinWrite, deliver, prepare
@@ -32,6 +32,13 @@ from .v1 import nonkeyed_pb2, state_pb2
 class _State(StateCore[K, V, R]):
     def clear(self, key: K) -> None:
         run(self._write(self.clear_op(key)))
+
+    def watermark(self) -> datetime | None:
+        """Return the event time by which this state's values expire, as far as every shard has reached it.
+
+        It differs from the keyspace's if any of its states has an idle limit.
+        """
+        return run(watermark_of(self._api, self._id))
 
     def scan(self, *, key_groups: range | None = None, all_namespaces: bool = False,
              limit: int | None = None) -> Generator[ScanItem[K, R], None, None]:
@@ -255,7 +262,7 @@ class ProcessingTimers(_Timers[K]):
 
 
 class Owner(OwnerCore[K]):
-    """A worker's hold on some key groups of a job. Its batches raise Fenced once another has any of them."""
+    """A worker's hold on some key groups of a job. Its writes to one that another has raise Fenced."""
 
     def batch(self) -> "OwnedBatch":
         return OwnedBatch(self)

@@ -9,7 +9,7 @@ from typing import Any, Generic, Literal, TypeVar
 from ._codecs import Codec
 from ._cursor import Cursor
 from ._errors import Error
-from ._feedreader import FeedReader
+from ._feedreader import FeedOutage, FeedReader
 from ._times import time_of
 from .v1 import jobs_pb2
 
@@ -58,12 +58,14 @@ class Change(Generic[K, U, V]):
 class FeedPage(Generic[K, U, V]):
     """Changes in order within each key group. An idle feed gives a page without any about once a second.
 
-    `caught_up` says that each key group has been read to its end at some time since the reader began.
+    `caught_up` says that each key group has been read to its end since the reader began, and since its last
+    outage. `outages` has the key groups that cannot be read at present.
     """
 
     changes: list[Change[K, U, V]]
     caught_up: bool
     _cursor: Cursor = field(repr=False)
+    outages: list[FeedOutage] = field(default_factory=list)
 
     @property
     def cursor(self) -> str:
@@ -96,5 +98,6 @@ def _change(wire: jobs_pb2.Change, keys: Codec[K], user_keys: Codec[U] | None,
 async def watch(reader: FeedReader, keys: Codec[K], user_keys: Codec[U] | None,
                 values: Codec[V]) -> AsyncGenerator[Iterable[FeedPage[K, U, V]], None]:
     async with aclosing(reader.pages()) as pages:
-        async for changes, caught_up, cursor in pages:
-            yield [FeedPage([_change(wire, keys, user_keys, values) for wire in changes], caught_up, cursor)]
+        async for changes, caught_up, cursor, outages in pages:
+            decoded = [_change(wire, keys, user_keys, values) for wire in changes]
+            yield [FeedPage(decoded, caught_up, cursor, outages)]

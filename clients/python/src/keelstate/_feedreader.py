@@ -8,21 +8,43 @@ from contextlib import aclosing, closing
 from typing import NamedTuple
 
 from ._api import Api
-from ._cursor import Cursor, Phase, Run, Runs, groups_of, joined, replaced, rolled_back, within
-from ._errors import Error
+from ._cursor import Cursor, Phase, Runs, groups_of, replaced, within
+from ._errors import Error, from_detail
 from ._feedcontent import read_content
-from ._feedstart import changes_query, first_cursor
+from ._feedstart import changes_query, first_cursor, position_after
 from ._groups import POLL_MS, GroupAnswer, ask_groups, by_shard
+from ._router import Pace
 from ._tasks import Tasks
 from .v1 import jobs_pb2
 
-# The changes, whether the reader has caught up, and the cursor after them.
-Page = tuple[Sequence[jobs_pb2.Change], bool, Cursor]
+# How long a failing read of changes may be overdue before the reader says so, and how often it does.
+_OUTAGE_SECONDS = 1.0
+
+
+@dataclasses.dataclass(frozen=True)
+class FeedOutage:
+    """Key groups whose changes cannot be read at present. The reader keeps trying until its timeout."""
+
+    key_groups: range
+    shard: int
+    error: Error
+
+
+# The changes, whether the reader has caught up, the cursor after them, and the outages.
+Page = tuple[Sequence[jobs_pb2.Change], bool, Cursor, list[FeedOutage]]
+
+
+@dataclasses.dataclass(eq=False)
+class _Poll:
+    runs: Runs
+    ended: bool  # its key groups were read to their end before, and have had no outage since
+    overdue_at: float  # by FeedReader._now
+    pace: Pace = dataclasses.field(default_factory=Pace)
 
 
 class _Reply(NamedTuple):
     reply: GroupAnswer
-    ended: bool  # its key groups were read to their end before
+    ended: bool
 
 
 class FeedReader:
@@ -35,7 +57,8 @@ class FeedReader:
         self._api, self._state = api, state
         self._given, self._start, self._key_groups = cursor, start, key_groups
         self._polls: Tasks[_Reply] = Tasks(api.waiter)
-        self._behind = 0  # how many key groups were never read to their end
+        self._open: set[_Poll] = set()
+        self._behind = 0  # how many key groups were not read to their end since the start or their outage
         self._away = 0.0  # the seconds that the consumer has taken, in which no retry was made
 
     async def pages(self) -> AsyncGenerator[Page, None]:
@@ -43,12 +66,12 @@ class FeedReader:
         self._behind = len(groups_of(self._cursor.runs))
         if from_now := not self._given and self._start == "now":
             self._behind = 0
-            yield [], True, self._cursor
+            yield [], True, self._cursor, []
         with closing(self._polls):
             async with aclosing(self._read(from_now)) as pages:
                 async for changes in pages:
-                    left = time.monotonic()
-                    yield changes, not self._behind, self._cursor
+                    left, outages = time.monotonic(), self._outages()
+                    yield changes, not self._behind, self._cursor, outages
                     self._away += time.monotonic() - left
 
     async def _read(self, ended: bool) -> AsyncGenerator[Sequence[jobs_pb2.Change], None]:
@@ -69,8 +92,27 @@ class FeedReader:
                         if polled := await self._polls.next(0):
                             yield self._take(*polled)
             self._follow(within(self._cursor.runs, groups_of(runs)), False)
-        while polled := await self._polls.next():
-            yield self._take(*polled)
+        while self._polls:
+            if polled := await self._polls.next(time.monotonic() + _OUTAGE_SECONDS):
+                yield self._take(*polled)
+            elif self._outages():
+                yield []
+
+    def _now(self) -> float:
+        """This clock stands still while the consumer has a page."""
+        return time.monotonic() - self._away
+
+    def _outages(self) -> list[FeedOutage]:
+        """Their key groups must be read to their end again before the reader has caught up."""
+        outages, now = [], self._now()
+        for poll in self._open:
+            if (why := poll.pace.why) is not None and now >= poll.overdue_at:
+                groups = groups_of(poll.runs)
+                if poll.ended:
+                    poll.ended, self._behind = False, self._behind + len(groups)
+                shard = self._api.router.topology.layout.find(groups.start).shard
+                outages.append(FeedOutage(groups, shard, from_detail(why)))
+        return sorted(outages, key=lambda outage: outage.key_groups.start)
 
     def _by_shard(self, runs: Runs) -> list[Runs]:
         return [within(runs, groups) for groups in by_shard(self._api, groups_of(runs))] if runs else []
@@ -80,29 +122,28 @@ class FeedReader:
 
     def _follow(self, runs: Runs, ended: bool) -> None:
         for of_shard in self._by_shard(runs):
-            for _, stretch in itertools.groupby(of_shard, lambda run: run.phase):
-                self._polls.start(self._poll(tuple(stretch), ended))
+            self._polls.start(self._poll(of_shard, ended))
 
     async def _poll(self, runs: Runs, ended: bool) -> _Reply:
-        start = jobs_pb2.FEED_START_OLDEST if runs[0].phase == Phase.OLDEST else jobs_pb2.FEED_START_POSITION
-        query = changes_query(self._state, dataclasses.replace(self._cursor, runs=runs), start)
-        deadline = self._api.connection.deadline() - self._away
-        while True:
-            try:
-                return _Reply(await ask_groups(self._api, self._polls.waiter, query, groups_of(runs),
-                                               deadline + self._away, POLL_MS if ended else 0), ended)
-            except Error as e:
-                if e.reason != "deadline" or time.monotonic() >= deadline + self._away:
-                    raise
+        cursor, groups = dataclasses.replace(self._cursor, runs=runs), groups_of(runs)
+        query = changes_query(self._state, cursor, jobs_pb2.FEED_START_POSITION)
+        deadline, wait_ms = self._api.connection.deadline() - self._away, POLL_MS if ended else 0
+        self._open.add(poll := _Poll(runs, ended, self._now() + wait_ms / 1000 + _OUTAGE_SECONDS))
+        try:
+            while True:
+                try:
+                    reply = await ask_groups(self._api, self._polls.waiter, query, groups,
+                                             deadline + self._away, wait_ms, poll.pace)
+                    return _Reply(reply, poll.ended)
+                except Error as e:
+                    if e.reason != "deadline" or self._now() >= deadline:
+                        raise
+        finally:
+            self._open.discard(poll)
 
     def _take(self, reply: GroupAnswer, ended: bool) -> Sequence[jobs_pb2.Change]:
         """Move the cursor past an answer, and ask for the next one."""
-        if reply.token.incarnation != self._cursor.incarnation:
-            raise rolled_back()
-        runs = joined(Run(run.key_groups.lo, run.key_groups.hi, Phase.FOLLOWING, run.sequence)
-                      for run in reply.answer.feed_position.runs)
-        if not runs or groups_of(runs) != reply.covered:
-            raise Error("internal", "a node answered without a position in the feed")
+        runs = position_after(self._cursor, reply)
         self._move(runs)
         self._follow(within(self._cursor.runs, reply.rest), ended)
         if not ended and not reply.answer.more:

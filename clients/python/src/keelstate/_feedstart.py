@@ -3,9 +3,10 @@
 import dataclasses
 
 from ._api import Api
-from ._cursor import Cursor, Phase, Run, expired, groups_of, joined, parse_cursor, rolled_back, within
+from ._cursor import (Cursor, Phase, Run, Runs, expired, groups_of, joined, parse_cursor, replaced,
+                      rolled_back, within)
 from ._errors import Error, PreconditionFailed, invalid
-from ._groups import ask_each, checked_groups
+from ._groups import GroupAnswer, ask_each, checked_groups
 from .v1 import cluster_pb2, common_pb2, jobs_pb2
 from .v1 import state_pb2 as pb
 
@@ -32,6 +33,35 @@ async def at_the_end(api: Api, state: int, cursor: Cursor, groups: range) -> Cur
         for reply in replies))
 
 
+def position_after(cursor: Cursor, reply: GroupAnswer) -> Runs:
+    if reply.token.incarnation != cursor.incarnation:
+        raise rolled_back()
+    runs = joined(Run(run.key_groups.lo, run.key_groups.hi, Phase.FOLLOWING, run.sequence)
+                  for run in reply.answer.feed_position.runs)
+    if not runs or groups_of(runs) != reply.covered:
+        raise Error("internal", "a node answered without a position in the feed")
+    return runs
+
+
+async def _fix_oldest(api: Api, state: int, cursor: Cursor) -> Cursor:
+    """Give a sequence to the key groups that start at their oldest change.
+
+    Without one, a cursor could not tell that the retention has removed changes since.
+    """
+    runs = cursor.runs
+    for run in cursor.runs:
+        if run.phase != Phase.OLDEST:
+            continue
+        query = changes_query(state, dataclasses.replace(cursor, runs=(run,)), jobs_pb2.FEED_START_OLDEST)
+        query.limit = 1
+        for reply in await ask_each(api, query, range(run.lo, run.hi)):
+            runs = replaced(runs, position_after(cursor, reply))
+            # The changes that came along are read again.
+            for group, first in {c.key_group: c.sequence for c in reversed(reply.answer.changes)}.items():
+                runs = replaced(runs, (Run(group, group + 1, Phase.FOLLOWING, first - 1),))
+    return dataclasses.replace(cursor, runs=runs)
+
+
 async def first_cursor(api: Api, state: int, text: str | None, start: str,
                        key_groups: range | None) -> Cursor:
     if start not in ("now", "oldest", "content"):
@@ -41,14 +71,15 @@ async def first_cursor(api: Api, state: int, text: str | None, start: str,
     given = None if text is None else parse_cursor(text)
     groups, current = await checked_groups(api, key_groups), await _current(api, state)
     if given:
-        return _resumed(given, current, groups, key_groups is None)
+        return await _fix_oldest(api, state, _resumed(given, current, groups, key_groups is None))
     if not current.feed:
         raise PreconditionFailed("precondition_failed", "the state has no change feed; open it with "
                                  "feed=keelstate.Feed(), or see keelctl state declare --feed", "feed")
     if start == "now":
         return await at_the_end(api, state, current, groups)
     phase = Phase.OLDEST if start == "oldest" else Phase.UNREAD
-    return dataclasses.replace(current, runs=(Run(groups.start, groups.stop, phase),))
+    runs = (Run(groups.start, groups.stop, phase),)
+    return await _fix_oldest(api, state, dataclasses.replace(current, runs=runs))
 
 
 async def _current(api: Api, state: int) -> Cursor:

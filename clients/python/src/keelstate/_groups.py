@@ -1,10 +1,13 @@
 """Ranges of key groups, and the queries that name them in place of a key."""
 
+from datetime import datetime
 from typing import NamedTuple
 
 from ._api import Api
 from ._errors import Error, invalid
 from ._reader import Read
+from ._router import Pace
+from ._times import time_of
 from ._waiting import Waiter
 from .v1 import common_pb2
 from .v1 import state_pb2 as pb
@@ -45,11 +48,11 @@ def by_shard(api: Api, groups: range) -> list[range]:
 
 
 async def ask_groups(api: Api, waiter: Waiter, query: pb.Query, groups: range, deadline: float,
-                     wait_ms: int = 0) -> GroupAnswer:
+                     wait_ms: int = 0, pace: Pace | None = None) -> GroupAnswer:
     """Ask the shard of the first key group. The router is ready."""
     where = pb.Query(key_groups=common_pb2.Range(lo=groups.start, hi=groups.stop))
     read = Read(api.router, waiter, [query.SerializeToString() + where.SerializeToString()], [groups.start],
-                wait_ms)
+                wait_ms, pace)
     await read.run(deadline + wait_ms / 1000)
     (answer,) = read.checked()
     if read.token is None or not groups.start < (end := answer.key_groups.hi) <= groups.stop:
@@ -64,3 +67,11 @@ async def ask_each(api: Api, query: pb.Query, groups: range | None) -> list[Grou
         answers.append(await ask_groups(api, api.waiter, query, rest, api.connection.deadline()))
         rest = answers[-1].rest
     return answers
+
+
+async def watermark_of(api: Api, state: int) -> datetime | None:
+    """Return the event time of a state that every shard has reached."""
+    replies = await ask_each(api, pb.Query(state=state, kind=pb.QUERY_KIND_WATERMARK), None)
+    if not all(reply.answer.HasField("event_time_ms") for reply in replies):
+        return None
+    return time_of(min(reply.answer.event_time_ms for reply in replies))

@@ -7,11 +7,11 @@ from typing import Any, Generic
 from ._api import Api
 from ._codecs import BYTES, INT64, Codec, check_codecs
 from ._errors import Error, check_texts, invalid
-from ._groups import ask_each
+from ._groups import watermark_of
 from ._join import JOIN_KINDS
 from ._keygroups import key_hashes
 from ._states import K, MapCore
-from ._times import MILLISECOND, event_time_ms, time_of
+from ._times import MILLISECOND, event_time_ms
 from .v1 import cluster_pb2, common_pb2, state_pb2
 
 _Opened = tuple[Api, int, Codec[K]]
@@ -114,11 +114,7 @@ class KeyspaceCore(Generic[K]):
         return max(states)
 
     async def _watermark(self) -> datetime | None:
-        query = state_pb2.Query(state=await self._newest_in_event_time(), kind=state_pb2.QUERY_KIND_WATERMARK)
-        answers = [reply.answer for reply in await ask_each(self._api, query, None)]
-        if not all(answer.HasField("event_time_ms") for answer in answers):
-            return None
-        return time_of(min(answer.event_time_ms for answer in answers))
+        return await watermark_of(self._api, await self._newest_in_event_time())
 
     async def _advance_watermark(self, event_time: datetime) -> None:
         api, state = self._api, await self._newest_in_event_time()

@@ -83,12 +83,12 @@ class Read:
     """
 
     def __init__(self, router: Router, waiter: Waiter, queries: list[bytes], groups: list[int],
-                 wait_ms: int = 0) -> None:
+                 wait_ms: int = 0, pace: Pace | None = None) -> None:
         self.answers = [_UNANSWERED] * len(queries)
         self.token: common_pb2.Token | None = None  # of one of the requests
         self._router, self._waiter, self._groups, self._wait_ms = router, waiter, groups, wait_ms
         self._queries = fields(pb.ReadRequest.QUERIES_FIELD_NUMBER, queries)
-        self._pace = Pace()
+        self._pace = pace or Pace()
         self._refusers: set[str] = set()
         self._broken_streams = 0
         self._failed = False  # some answer has had an error

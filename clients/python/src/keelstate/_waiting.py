@@ -10,7 +10,7 @@ import time
 from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Generator, Iterable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import aclosing, asynccontextmanager, closing, suppress
+from contextlib import asynccontextmanager, closing, suppress
 from typing import Any, TypeVar
 
 from ._errors import Error, closed
@@ -210,10 +210,3 @@ def each(pages: AsyncGenerator[Iterable[T], None]) -> Generator[T, None, None]:
             yield from page
     finally:
         run(pages.aclose())
-
-
-async def each_async(pages: AsyncGenerator[Iterable[T], None]) -> AsyncGenerator[T, None]:
-    async with aclosing(pages):
-        async for page in pages:
-            for item in page:
-                yield item

@@ -2,22 +2,23 @@
 
 Methods that use the network are coroutines or asynchronous generators. Callbacks may be coroutine
 functions. Codecs, errors and results are those of keelstate. A write whose task is cancelled has an
-unknown outcome.
+unknown outcome. An iterator continues after a cancelled wait for its next item.
 """
 
 import asyncio
 import os
-from collections.abc import AsyncGenerator, Callable, Iterable, Mapping
+from collections.abc import AsyncGenerator, Callable, Coroutine, Iterable, Mapping
 from datetime import datetime
-from typing import Self
+from typing import Any, Self
 
+from ._asynciter import AsyncItems
 from ._batch import BatchCore, PendingCore, Result, commit_one_key
 from ._broadcast import BroadcastCore, Update
 from ._client import connect
 from ._codecs import Codec
 from ._errors import Error
 from ._feed import FeedPage, Start
-from ._groups import share
+from ._groups import share, watermark_of
 from ._join import JoinCore, JoinerCore, JoinRow, L
 from ._joinsend import JoinRecord
 from ._joinwrite import JoinWrite, deliver, prepare
@@ -31,7 +32,7 @@ from ._readbatch import ReadBatchCore
 from ._states import (
     AppendingCore, Item, K, KeyItem, ListCore, MapCore, R, ScanItem, SingleCore, StateCore, U, V, ValueCore)
 from ._timers import Timer, TimersCore
-from ._waiting import LoopWaiter, each_async
+from ._waiting import LoopWaiter
 from .v1 import nonkeyed_pb2, state_pb2
 
 __all__ = [
@@ -45,13 +46,16 @@ class _State(StateCore[K, V, R]):
     async def clear(self, key: K) -> None:
         await self._write(self.clear_op(key))
 
+    async def watermark(self) -> datetime | None:
+        return await watermark_of(self._api, self._id)
+
     def scan(self, *, key_groups: range | None = None, all_namespaces: bool = False,
              limit: int | None = None) -> AsyncGenerator[ScanItem[K, R], None]:
-        return each_async(self._scan(self._scan_item, key_groups, all_namespaces, limit))
+        return AsyncItems(self._scan(self._scan_item, key_groups, all_namespaces, limit))
 
     def scan_keys(self, *, key_groups: range | None = None, all_namespaces: bool = False,
                   limit: int | None = None) -> AsyncGenerator[KeyItem[K], None]:
-        return each_async(self._scan(self._key_item, key_groups, all_namespaces, limit, keys_only=True))
+        return AsyncItems(self._scan(self._key_item, key_groups, all_namespaces, limit, keys_only=True))
 
 
 class _Single(SingleCore[K, V, R], _State[K, V, R]):
@@ -63,7 +67,7 @@ class _Single(SingleCore[K, V, R], _State[K, V, R]):
 
     def watch(self, *, cursor: str | None = None, start: Start = "now",
               key_groups: range | None = None) -> AsyncGenerator[FeedPage[K, None, R], None]:
-        return each_async(self._watch(None, self._results, cursor, start, key_groups))
+        return AsyncItems(self._watch(None, self._results, cursor, start, key_groups))
 
     async def load(self, key: K) -> Item[R] | None:
         return await self._api.ask(self.load_op(key))
@@ -111,7 +115,7 @@ class List(ListCore[K, V], _Appending[K, V, V]):
 
     def watch(self, *, cursor: str | None = None, start: Start = "now",
               key_groups: range | None = None) -> AsyncGenerator[FeedPage[K, None, V], None]:
-        return each_async(self._watch(None, self._values, cursor, start, key_groups))
+        return AsyncItems(self._watch(None, self._values, cursor, start, key_groups))
 
     async def update(self, key: K, elements: Iterable[V]) -> None:
         await self._write(self.update_op(key, elements))
@@ -137,11 +141,11 @@ class Map(MapCore[K, U, V], _State[K, V, tuple[U, V | None]]):
 
     def items(self, key: K, bounds: Bounds[U] | None = None, *, reverse: bool = False,
               limit: int | None = None) -> AsyncGenerator[tuple[U, V | None], None]:
-        return each_async(self._items(key, bounds, reverse, limit))
+        return AsyncItems(self._items(key, bounds, reverse, limit))
 
     def watch(self, *, cursor: str | None = None, start: Start = "now",
               key_groups: range | None = None) -> AsyncGenerator[FeedPage[K, U, V], None]:
-        return each_async(self._watch(self._user_keys, self._values, cursor, start, key_groups))
+        return AsyncItems(self._watch(self._user_keys, self._values, cursor, start, key_groups))
 
     async def remove_range(self, key: K, bounds: Bounds[U]) -> None:
         await self._write(self.remove_range_op(key, bounds))
@@ -197,7 +201,7 @@ class _Timers(TimersCore[K]):
 
     def scan(self, *, key_groups: range | None = None,
              limit: int | None = None) -> AsyncGenerator[Timer[K], None]:
-        return each_async(self._scan(key_groups, limit))
+        return AsyncItems(self._scan(key_groups, limit))
 
 
 class EventTimers(_Timers[K]):
@@ -217,7 +221,7 @@ class ProcessingTimers(_Timers[K]):
 
 
 class Owner(OwnerCore[K]):
-    """A worker's hold on some key groups of a job. Its batches raise Fenced once another has any of them."""
+    """A worker's hold on some key groups of a job. Its writes to one that another has raise Fenced."""
 
     def batch(self) -> "OwnedBatch":
         return OwnedBatch(self)
@@ -328,7 +332,7 @@ class Broadcast(BroadcastCore[K, V]):
 
     def watch(self, *,
               on_error: Callable[[Error], object] | None = None) -> AsyncGenerator[Update[K, V], None]:
-        return each_async(self._watch(on_error))
+        return AsyncItems(self._watch(on_error))
 
     async def mirror(self) -> Mirror[K, V]:
         mirror = Mirror(self)
@@ -373,6 +377,14 @@ class Batch(BatchCore):
 
 class OwnedBatch(OwnedBatchCore, Batch):
     """A batch of an Owner. Its mutations must be in the owner's key groups."""
+
+    def start(self) -> Coroutine[Any, Any, Pending]:
+        self._announce()
+        return super().start()
+
+    def commit(self) -> Coroutine[Any, Any, Result]:
+        self._announce()
+        return super().commit()
 
 
 class ReadBatch(ReadBatchCore):
