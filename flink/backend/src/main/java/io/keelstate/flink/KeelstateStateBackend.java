@@ -53,6 +53,10 @@ public final class KeelstateStateBackend extends AbstractManagedMemoryStateBacke
 
     @Override
     public <K> AbstractKeyedStateBackend<K> createKeyedStateBackend(KeyedStateBackendParameters<K> parameters) throws IOException {
+        return open(parameters);
+    }
+
+    private <K> KeyedBackend<K> open(KeyedStateBackendParameters<K> parameters) throws IOException {
         return new KeyedBackend<>(KeyedStore.open(Settings.of(options), parameters), parameters,
                 latencyTrackingConfigBuilder.setMetricGroup(parameters.getMetricGroup()).build(),
                 sizeTrackingConfigBuilder.setMetricGroup(parameters.getMetricGroup()).build());
@@ -60,7 +64,7 @@ public final class KeelstateStateBackend extends AbstractManagedMemoryStateBacke
 
     @Override
     public <K> AsyncKeyedStateBackend<K> createAsyncKeyedStateBackend(KeyedStateBackendParameters<K> parameters) throws IOException {
-        return new AsyncBackend<>(KeyedStore.open(Settings.of(options), parameters), parameters);
+        return new AsyncBackend<>(open(parameters), parameters);
     }
 
     @Override

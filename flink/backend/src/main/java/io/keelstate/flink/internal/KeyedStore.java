@@ -72,6 +72,7 @@ public final class KeyedStore<K> implements AutoCloseable {
     // Set while the store is opened.
     private Branches branches;
     private Notices notices;
+    private ScheduledExecutorService upkeep;
     private Cache cache;
     private Tables tables;
     private TypeSerializer<K> keys;
@@ -103,7 +104,7 @@ public final class KeyedStore<K> implements AutoCloseable {
         connect(restore.place(new Placement(settings.keyspace(), settings.application(), task.getKeyGroupRange(),
                 new Placement.Lineage(subtask.lineage(), task.getNumberOfKeyGroups()))));
         restore.open(branches);
-        ScheduledExecutorService upkeep = newThread("cache");
+        upkeep = newThread("cache");
         cache = new Cache(branches, task.getKeyGroupRange().getStartKeyGroup(), task.getKeyGroupRange().getNumberOfKeyGroups(),
                 restore.sequence(), pool, settings.writeBufferBytes(), upkeep);
         upkeep.scheduleWithFixedDelay(cache::rebalance, REBALANCE_MS, REBALANCE_MS, TimeUnit.MILLISECONDS);
@@ -168,6 +169,11 @@ public final class KeyedStore<K> implements AutoCloseable {
 
     public Cache cache() {
         return cache;
+    }
+
+    /** The thread that takes in what the cache has read. */
+    public ScheduledExecutorService upkeep() {
+        return upkeep;
     }
 
     public Tables tables() {

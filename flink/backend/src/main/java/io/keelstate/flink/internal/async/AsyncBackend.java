@@ -1,23 +1,20 @@
 package io.keelstate.flink.internal.async;
 
 import io.keelstate.flink.internal.KeyedStore;
-import io.keelstate.flink.internal.state.Cells;
+import io.keelstate.flink.internal.sync.KeyedBackend;
+import io.keelstate.flink.internal.sync.KeyedMap;
+import io.keelstate.flink.internal.sync.KeyedState;
 import java.util.HashMap;
-import java.util.IdentityHashMap;
 import java.util.Map;
-import java.util.Objects;
 import java.util.concurrent.RejectedExecutionException;
 import java.util.concurrent.RunnableFuture;
-import org.apache.flink.api.common.operators.MailboxExecutor;
-import org.apache.flink.api.common.state.v2.AggregatingStateDescriptor;
-import org.apache.flink.api.common.state.v2.ListStateDescriptor;
-import org.apache.flink.api.common.state.v2.MapStateDescriptor;
-import org.apache.flink.api.common.state.v2.ReducingStateDescriptor;
+import org.apache.flink.api.common.ExecutionConfig;
+import org.apache.flink.api.common.state.StateTtlConfig;
 import org.apache.flink.api.common.state.v2.State;
 import org.apache.flink.api.common.state.v2.StateDescriptor;
 import org.apache.flink.api.common.typeutils.TypeSerializer;
-import org.apache.flink.api.common.typeutils.base.LongSerializer;
-import org.apache.flink.runtime.asyncprocessing.AsyncExecutionController;
+import org.apache.flink.api.common.typeutils.base.MapSerializer;
+import org.apache.flink.runtime.asyncprocessing.StateExecutionController;
 import org.apache.flink.runtime.asyncprocessing.StateExecutor;
 import org.apache.flink.runtime.asyncprocessing.StateRequestHandler;
 import org.apache.flink.runtime.checkpoint.CheckpointOptions;
@@ -32,15 +29,16 @@ import org.apache.flink.runtime.state.KeyedStateHandle;
 import org.apache.flink.runtime.state.PriorityComparable;
 import org.apache.flink.runtime.state.SnapshotResult;
 import org.apache.flink.runtime.state.StateBackend.KeyedStateBackendParameters;
-import org.apache.flink.runtime.state.StateSnapshotTransformer.StateSnapshotTransformFactory;
 import org.apache.flink.runtime.state.heap.HeapPriorityQueueElement;
-import org.apache.flink.runtime.state.ttl.TtlStateFactory.TtlSerializer;
-import org.apache.flink.runtime.state.v2.AbstractAggregatingState;
-import org.apache.flink.runtime.state.v2.AbstractMapState;
-import org.apache.flink.runtime.state.v2.AbstractReducingState;
-import org.apache.flink.runtime.state.v2.AbstractValueState;
+import org.apache.flink.runtime.state.internal.InternalAggregatingState;
+import org.apache.flink.runtime.state.internal.InternalListState;
+import org.apache.flink.runtime.state.internal.InternalMapState;
+import org.apache.flink.runtime.state.internal.InternalReducingState;
+import org.apache.flink.runtime.state.internal.InternalValueState;
+import org.apache.flink.runtime.state.v2.StateDescriptorUtils;
 import org.apache.flink.runtime.state.v2.internal.InternalKeyedState;
-import org.apache.flink.runtime.state.v2.ttl.TtlStateFactory;
+import org.apache.flink.runtime.state.v2.internal.InternalPartitionedState;
+import org.apache.flink.util.FlinkRuntimeException;
 import org.slf4j.LoggerFactory;
 
 /**
@@ -49,96 +47,92 @@ import org.slf4j.LoggerFactory;
  */
 public final class AsyncBackend<K> implements AsyncKeyedStateBackend<K> {
     private final KeyedStore<K> store;
+    private final KeyedBackend<K> backend;
     private final KeyedStateBackendParameters<K> task;
-    private final Map<String, State> byName = new HashMap<>();
-    /** The job's own serializers of the states with a TTL. */
-    private final Map<String, TypeSerializer<?>> withoutTtl = new HashMap<>();
-    private final Map<State, Access<?>> accesses = new IdentityHashMap<>();
+    private final Loader<K> loader;
+    private final CallOrder<K> order;
+    private final LateAnswers lateAnswers;
+    private final Map<String, InternalPartitionedState<?>> byName = new HashMap<>();
     private final Thread taskThread = Thread.currentThread();
-    /** The operator's own. A waiting operator takes no mail of the task's main executor. */
-    private volatile MailboxExecutor mailbox;
-    private StateRequestHandler requests;
 
-    public AsyncBackend(KeyedStore<K> store, KeyedStateBackendParameters<K> task) {
-        this.store = store;
+    public AsyncBackend(KeyedBackend<K> backend, KeyedStateBackendParameters<K> task) {
+        this.backend = backend;
         this.task = task;
-    }
-
-    @Override
-    public void setup(StateRequestHandler handler) {
-        mailbox = handler instanceof AsyncExecutionController<?, ?> controller ? controller.getMailboxExecutor() : null;
-        requests = BlockingRequests.areNeededBy(task.getOperatorIdentifier()) ? new BlockingRequests(handler) : handler;
-    }
-
-    @Override
-    public StateExecutor createStateExecutor() {
-        return new BatchExecutor<>(store.cache(), new Cells<>(store.keys(), task.getNumberOfKeyGroups()), accesses::get);
+        store = backend.store();
+        ExecutionConfig config = task.getEnv().getExecutionConfig();
+        loader = new Loader<>(store.cache(), store.upkeep(), config.getAsyncStateActiveBufferSize());
+        order = new CallOrder<>(backend, store.cache(), loader, config.getAsyncStateTotalBufferSize(),
+                (message, cause) -> task.getEnv().failExternally(new FlinkRuntimeException(message, cause)));
+        lateAnswers = new LateAnswers(task);
     }
 
     @Override
     @SuppressWarnings("unchecked")
-    public <N, S extends State, V> S getOrCreateKeyedState(N defaultNamespace, TypeSerializer<N> namespaces, StateDescriptor<V> descriptor)
-            throws Exception {
-        State state = byName.get(descriptor.getStateId());
+    public void setup(StateRequestHandler handler) {
+        loader.setUp((StateExecutionController<K>) handler);
+        backend.runBeforeEachAccess(order::catchUp);
+    }
+
+    @Override
+    public StateExecutor createStateExecutor() {
+        return loader;
+    }
+
+    /** As on RocksDB, it makes the default namespace current. A window's own state depends on that. */
+    @Override
+    @SuppressWarnings("unchecked")
+    public <N, S extends State, V> S getOrCreateKeyedState(N defaultNamespace, TypeSerializer<N> namespaces,
+            StateDescriptor<V> descriptor) throws Exception {
+        InternalPartitionedState<N> state = (InternalPartitionedState<N>) byName.get(descriptor.getStateId());
         if (state == null) {
+            order.allowLateAnswers(lateAnswers.suitCallers());
             descriptor.initializeSerializerUnlessSet(task.getEnv().getExecutionConfig());
-            if (descriptor.getTtlConfig().isEnabled()) {
-                withoutTtl.put(descriptor.getStateId(), descriptor.getSerializer());
-            }
-            state = TtlStateFactory.createStateAndWrapWithTtlIfEnabled(defaultNamespace, namespaces, descriptor, this, task.getTtlTimeProvider());
+            state = (InternalPartitionedState<N>) create(namespaces, descriptor);
             byName.put(descriptor.getStateId(), state);
         }
+        state.setCurrentNamespace(defaultNamespace);
         return (S) state;
     }
 
     @Override
-    @SuppressWarnings({"unchecked", "rawtypes"})
+    @SuppressWarnings("rawtypes")
     public <N, S extends InternalKeyedState, V> S createStateInternal(N defaultNamespace, TypeSerializer<N> namespaces,
             StateDescriptor<V> descriptor) throws Exception {
-        Objects.requireNonNull(requests, "The backend is not set up.");
-        descriptor.initializeSerializerUnlessSet(task.getEnv().getExecutionConfig());
-        Access<N> access = new Access<>(store.register(synchronous(descriptor), namespaces, StateSnapshotTransformFactory.noTransform()),
-                defaultNamespace, requests);
-        TypeSerializer values = descriptor.getSerializer();
-        State state = switch (descriptor.getType()) {
-            case VALUE -> new AbstractValueState<>(requests, values);
-            case LIST -> new AsyncList<>(requests, values);
-            case MAP -> new AbstractMapState<>(requests, values);
-            case REDUCING -> new AbstractReducingState<>(requests, ((ReducingStateDescriptor) descriptor).getReduceFunction(), values);
-            case AGGREGATING -> new AbstractAggregatingState<>(requests, ((AggregatingStateDescriptor) descriptor).getAggregateFunction(), values);
-        };
-        accesses.put(state, access);
-        return (S) state;
+        return getOrCreateKeyedState(defaultNamespace, namespaces, descriptor);
     }
 
-    /** The two APIs have different classes for the same bytes of a TTL. Schemas name the synchronous one. */
     @SuppressWarnings({"unchecked", "rawtypes"})
-    private org.apache.flink.api.common.state.StateDescriptor<?, ?> synchronous(StateDescriptor<?> descriptor) {
-        String name = descriptor.getStateId();
-        TypeSerializer values = withoutTtl.containsKey(name) ? new TtlSerializer<>(LongSerializer.INSTANCE, withoutTtl.get(name))
-                : descriptor.getSerializer();
-        org.apache.flink.api.common.state.StateDescriptor<?, ?> result;
-        if (descriptor instanceof MapStateDescriptor map) {
-            result = new org.apache.flink.api.common.state.MapStateDescriptor<>(name, map.getUserKeySerializer(), values);
-        } else if (descriptor instanceof ListStateDescriptor) {
-            result = new org.apache.flink.api.common.state.ListStateDescriptor<>(name, values);
-        } else if (descriptor instanceof ReducingStateDescriptor reducing) {
-            result = new org.apache.flink.api.common.state.ReducingStateDescriptor<>(name, reducing.getReduceFunction(), values);
-        } else if (descriptor instanceof AggregatingStateDescriptor aggregating) {
-            result = new org.apache.flink.api.common.state.AggregatingStateDescriptor<>(name, aggregating.getAggregateFunction(), values);
-        } else {
-            result = new org.apache.flink.api.common.state.ValueStateDescriptor<>(name, values);
+    private InternalPartitionedState<?> create(TypeSerializer<?> namespaces, StateDescriptor<?> descriptor)
+            throws Exception {
+        var synchronous = StateDescriptorUtils.transformFromV2ToV1((StateDescriptor) descriptor);
+        StateTtlConfig ttl = descriptor.getTtlConfig();
+        if (ttl.isEnabled()) { // Flink's conversion drops it
+            synchronous.enableTimeToLive(ttl);
         }
-        if (descriptor.getTtlConfig().isEnabled()) {
-            result.enableTimeToLive(descriptor.getTtlConfig());
-        }
-        return result;
+        Object state = backend.getOrCreateKeyedState(namespaces, synchronous);
+        KeyedState<K, ?, ?> stored = backend.stored(descriptor.getStateId());
+        Calls calls = new Calls(order, stored);
+        TypeSerializer values = descriptor.getSerializer();
+        return switch (descriptor.getType()) {
+            case VALUE -> new AsyncValue<>((InternalValueState) state, calls, values);
+            case LIST -> new AsyncList<>((InternalListState) state, calls, values);
+            case REDUCING -> new AsyncReducing<>((InternalReducingState) state, calls, values);
+            case AGGREGATING -> new AsyncAggregating<>((InternalAggregatingState) state, calls,
+                    task.getEnv().getExecutionConfig().getSerializerConfig());
+            case MAP -> {
+                MapSerializer maps = (MapSerializer) synchronous.getSerializer();
+                yield ttl.isEnabled()
+                        ? new ExpiringMap<>((InternalMapState) state, (KeyedMap) stored, calls, maps, ttl,
+                                task.getTtlTimeProvider())
+                        : new AsyncMap<>((InternalMapState) state, (KeyedMap) stored, calls, maps);
+            }
+        };
     }
 
     @Override
     public <T extends HeapPriorityQueueElement & PriorityComparable<? super T> & Keyed<?>> KeyGroupedInternalPriorityQueue<T> create(
             String name, TypeSerializer<T> serializer) {
-        return store.timers(name, serializer);
+        return new SettledTimers<>(name, store.timers(name, serializer), order, loader);
     }
 
     @Override
@@ -146,10 +140,11 @@ public final class AsyncBackend<K> implements AsyncKeyedStateBackend<K> {
         return task.getKeyGroupRange();
     }
 
-    /** Flink has waited for all requests before it calls this. */
+    /** Flink has waited for all records, but a function may have made further calls for its snapshot. */
     @Override
     public RunnableFuture<SnapshotResult<KeyedStateHandle>> snapshot(long id, long timestamp, CheckpointStreamFactory streams,
             CheckpointOptions options) throws Exception {
+        order.catchUpAll();
         return store.snapshot(id, timestamp, streams, options);
     }
 
@@ -181,7 +176,7 @@ public final class AsyncBackend<K> implements AsyncKeyedStateBackend<K> {
     @Override
     public void close() {
         store.close();
-        if (mailbox != null && Thread.currentThread() != taskThread) {
+        if (loader.mailbox() != null && Thread.currentThread() != taskThread) {
             endWaiting();
         }
     }
@@ -192,7 +187,7 @@ public final class AsyncBackend<K> implements AsyncKeyedStateBackend<K> {
      */
     private void endWaiting() {
         try {
-            mailbox.execute(() -> {
+            loader.mailbox().execute(() -> {
                 endWaiting();
                 throw new CancelTaskException("The Keelstate state backend is closed.");
             }, "end the wait for Keelstate");
@@ -203,6 +198,6 @@ public final class AsyncBackend<K> implements AsyncKeyedStateBackend<K> {
 
     @Override
     public void dispose() {
-        store.close();
+        backend.dispose();
     }
 }

@@ -2,35 +2,66 @@ package io.keelstate.flink.internal.async;
 
 import java.util.Collection;
 import java.util.List;
-import java.util.Objects;
+import javax.annotation.Nullable;
 import org.apache.flink.api.common.state.v2.StateFuture;
+import org.apache.flink.api.common.state.v2.StateIterator;
 import org.apache.flink.api.common.typeutils.TypeSerializer;
-import org.apache.flink.runtime.asyncprocessing.StateRequestHandler;
-import org.apache.flink.runtime.asyncprocessing.StateRequestType;
-import org.apache.flink.runtime.state.v2.AbstractListState;
+import org.apache.flink.api.common.typeutils.base.ListSerializer;
+import org.apache.flink.core.state.StateFutureUtils;
+import org.apache.flink.runtime.state.internal.InternalListState;
+import org.apache.flink.runtime.state.v2.adaptor.ListStateAdaptor;
 
-/** Adds the merging of namespaces, which Flink leaves to the backend for lists. */
-final class AsyncList<K, N, V> extends AbstractListState<K, N, V> {
-    /** The payload of a request that moves the sources' elements to the request's namespace. */
-    record Merge<N>(List<N> sources) {
-        static <N> Merge<N> of(Collection<N> sources) {
-            return new Merge<>(sources == null ? List.of() : sources.stream().filter(Objects::nonNull).toList());
-        }
+final class AsyncList<K, N, V> extends ListStateAdaptor<K, N, V> {
+    private final Calls calls;
+    private final ListSerializer<V> lists;
+
+    AsyncList(InternalListState<K, N, V> state, Calls calls, TypeSerializer<V> elements) {
+        super(state);
+        this.calls = calls;
+        lists = new ListSerializer<>(elements);
     }
 
-    AsyncList(StateRequestHandler requests, TypeSerializer<V> elements) {
-        super(requests, elements);
+    /** An empty list is null, also with a TTL. */
+    @Override
+    @Nullable
+    public Iterable<V> get() {
+        Iterable<V> elements = super.get();
+        return elements == null || !elements.iterator().hasNext() ? null : elements;
+    }
+
+    @Override
+    public StateFuture<StateIterator<V>> asyncGet() {
+        return calls.order.call(calls.cell, () -> StateFutureUtils.completedFuture(calls.iterator(get())));
+    }
+
+    @Override
+    public StateFuture<Void> asyncAdd(V value) {
+        return calls.order.call(null, value, lists.getElementSerializer()::copy, super::asyncAdd);
+    }
+
+    @Override
+    public StateFuture<Void> asyncAddAll(List<V> values) {
+        return calls.order.call(null, values, lists::copy, super::asyncAddAll);
+    }
+
+    @Override
+    public StateFuture<Void> asyncUpdate(List<V> values) {
+        return calls.order.call(calls.cell, values, lists::copy, super::asyncUpdate);
     }
 
     @Override
     public StateFuture<Void> asyncMergeNamespaces(N target, Collection<N> sources) {
-        setCurrentNamespace(target);
-        return handleRequest(StateRequestType.CUSTOMIZED, Merge.of(sources));
+        return calls.order.answer(super.asyncMergeNamespaces(target, sources));
     }
 
     @Override
-    public void mergeNamespaces(N target, Collection<N> sources) {
-        setCurrentNamespace(target);
-        handleRequestSync(StateRequestType.CUSTOMIZED, Merge.of(sources));
+    public StateFuture<Void> asyncClear() {
+        return calls.order.call(calls.cell, super::asyncClear);
+    }
+
+    @Override
+    public void setCurrentNamespace(N namespace) {
+        calls.beforeNamespaceChanges();
+        super.setCurrentNamespace(namespace);
     }
 }

@@ -8,7 +8,6 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
-import java.util.function.BiConsumer;
 import java.util.function.LongFunction;
 import org.apache.flink.metrics.MetricGroup;
 
@@ -50,11 +49,27 @@ public final class Cache {
         return op.result;
     }
 
-    /** An operation and who hears of its result or failure, on the caller's thread or the upkeep thread. */
-    public record Call<T>(Op<T> op, BiConsumer<T, Throwable> done) {}
+    /** Whether reading the rows would need no round trip. */
+    public synchronized boolean holds(Range range) {
+        return rows.firstGap(rows.group(range.group()), range) == null;
+    }
+
+    /** Reads rows into the cache without waiting. They may be evicted again at any time. */
+    public CompletableFuture<Void> load(List<Range> ranges) {
+        List<Call<?>> calls = ranges.stream().<Call<?>>map(range -> new Call<>(Op.load(range))).toList();
+        start(calls);
+        return CompletableFuture.allOf(calls.stream().map(Call::done).toArray(CompletableFuture<?>[]::new));
+    }
+
+    /** An operation and its result, which arrives on the caller's thread or the upkeep thread. */
+    record Call<T>(Op<T> op, CompletableFuture<T> done) {
+        Call(Op<T> op) {
+            this(op, new CompletableFuture<>());
+        }
+    }
 
     /** Runs operations without waiting for reads. The keys that they miss share one read per key group. */
-    public void start(List<Call<?>> calls) {
+    void start(List<Call<?>> calls) {
         Map<Group, List<Waiting>> points = new HashMap<>();
         for (Call<?> call : calls) {
             Miss miss = resume(call, null, null);
@@ -68,15 +83,9 @@ public final class Cache {
     }
 
     public <T> CompletableFuture<T> start(Op<T> op) {
-        CompletableFuture<T> done = new CompletableFuture<>();
-        start(List.of(new Call<>(op, (result, failure) -> {
-            if (failure == null) {
-                done.complete(result);
-            } else {
-                done.completeExceptionally(failure);
-            }
-        })));
-        return done;
+        Call<T> call = new Call<>(op);
+        start(List.of(call));
+        return call.done;
     }
 
     private record Waiting(Call<?> call, Miss miss) {}
@@ -98,7 +107,7 @@ public final class Cache {
 
     private void arrived(Call<?> call, Miss miss, Page page, Throwable error) {
         if (error != null) {
-            call.done.accept(null, StoreException.of(error));
+            call.done.completeExceptionally(StoreException.of(error));
         } else {
             follow(call, resume(call, miss, page));
         }
@@ -111,10 +120,10 @@ public final class Cache {
                 return miss;
             }
         } catch (RuntimeException | Error e) { // on the upkeep thread, nobody else would hear of it
-            call.done.accept(null, e);
+            call.done.completeExceptionally(e);
             return null;
         }
-        call.done.accept(call.op.result, null);
+        call.done.complete(call.op.result);
         return null;
     }
 

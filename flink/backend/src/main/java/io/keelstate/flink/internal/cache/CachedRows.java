@@ -3,6 +3,7 @@ package io.keelstate.flink.internal.cache;
 import io.keelstate.client.Row;
 import java.nio.ByteBuffer;
 import java.util.List;
+import javax.annotation.Nullable;
 
 /** Reads and writes of rows in the blocks. The caller holds the cache's lock. Writes need nothing from the store. */
 final class CachedRows {
@@ -56,6 +57,23 @@ final class CachedRows {
         }
         int index = block.find(key);
         return index < 0 ? null : block.value(index);
+    }
+
+    /** Returns where the cache stops knowing the rows, or null if it has them all. */
+    @Nullable
+    byte[] firstGap(Group group, Range range) {
+        byte[] at = range.from();
+        int count = 0;
+        for (Block block = inCell(group, at); block != null; block = group.blocks.get(at)) {
+            block.referenced = true;
+            // The first block may have rows of other cells.
+            count += at == range.from() ? 0 : block.count();
+            if (range.end() == null || count >= range.rows() || RowKeys.compare(block.hi, range.end()) >= 0) {
+                return null;
+            }
+            at = block.hi;
+        }
+        return at;
     }
 
     /** A null value deletes. */

@@ -79,7 +79,46 @@ public abstract class Op<T> {
         return page(group, from, end, true, maxRows);
     }
 
-    /** The same for any range. */
+    /**
+     * Exactly so many rows of a cell, unless it ends earlier. The next page starts right behind the last row, so what an
+     * iteration sees of changes does not depend on what is cached.
+     */
+    public static Op<Page> fullPageOfCell(int group, byte[] from, byte[] end, int count) {
+        return new Op<>(group) {
+            private final List<Row> out = new ArrayList<>();
+            private byte[] next = from;
+
+            @Override
+            boolean advance(CachedRows rows, Group in) throws Miss {
+                next = rows.scan(in, next, end, true, count + 1, PAGE_ROWS, out);
+                if (out.size() > count) {
+                    result = new Page(out.subList(0, count), RowKeys.after(out.get(count - 1).key()));
+                } else if (next == null) {
+                    result = new Page(out, null);
+                }
+                return result != null;
+            }
+        };
+    }
+
+    /** Brings rows into the cache with at most one read. */
+    static Op<Void> load(Range range) {
+        return new Op<>(range.group()) {
+            private boolean asked;
+
+            @Override
+            boolean advance(CachedRows rows, Group in) throws Miss {
+                byte[] gap = asked ? null : rows.firstGap(in, range);
+                asked = true;
+                if (gap != null) {
+                    throw new Miss(in, gap, range.end(), Math.max(range.rows(), PAGE_ROWS));
+                }
+                return true;
+            }
+        };
+    }
+
+    /** The first rows of any range. */
     public static Op<Page> page(int group, byte[] from, byte[] end, int maxRows) {
         return page(group, from, end, false, maxRows);
     }

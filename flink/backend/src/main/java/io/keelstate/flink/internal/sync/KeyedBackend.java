@@ -4,7 +4,9 @@ import io.keelstate.flink.internal.KeyedStore;
 import io.keelstate.flink.internal.state.Cells;
 import io.keelstate.flink.internal.state.Tables;
 import java.io.IOException;
+import java.util.HashMap;
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.RunnableFuture;
 import java.util.stream.Stream;
 import org.apache.flink.api.common.state.AggregatingStateDescriptor;
@@ -34,6 +36,8 @@ import org.apache.flink.runtime.state.metrics.SizeTrackingStateConfig;
 public final class KeyedBackend<K> extends AbstractKeyedStateBackend<K> {
     final KeyedStore<K> store;
     final Cells<K> cells;
+    Runnable beforeAccess = () -> {};
+    private final Map<String, KeyedState<K, ?, ?>> byName = new HashMap<>();
 
     public KeyedBackend(KeyedStore<K> store, KeyedStateBackendParameters<K> task, LatencyTrackingStateConfig latency,
             SizeTrackingStateConfig sizes) {
@@ -42,6 +46,20 @@ public final class KeyedBackend<K> extends AbstractKeyedStateBackend<K> {
                 new InternalKeyContextImpl<>(task.getKeyGroupRange(), task.getNumberOfKeyGroups()));
         this.store = store;
         cells = new Cells<>(store.keys(), task.getNumberOfKeyGroups());
+    }
+
+    public KeyedStore<K> store() {
+        return store;
+    }
+
+    /** State V2 uses it to select the key, and to run the calls that a record has made earlier. */
+    public void runBeforeEachAccess(Runnable action) {
+        beforeAccess = action;
+    }
+
+    /** A state that has been created, without Flink's wrappers for TTL and metrics. */
+    public KeyedState<K, ?, ?> stored(String name) {
+        return byName.get(name);
     }
 
     @Override
@@ -61,7 +79,7 @@ public final class KeyedBackend<K> extends AbstractKeyedStateBackend<K> {
     public <N, V, E, S extends State, I extends S> I createOrUpdateInternalState(TypeSerializer<N> namespaces,
             StateDescriptor<S, V> descriptor, StateSnapshotTransformFactory<E> savepointTransform) throws Exception {
         Tables.Registered state = store.register(descriptor, namespaces, savepointTransform);
-        return (I) switch (descriptor.getType()) {
+        KeyedState<K, ?, ?> created = switch (descriptor.getType()) {
             case VALUE -> new KeyedValue<>(this, state, descriptor.getDefaultValue());
             case LIST -> new KeyedList<>(this, state);
             case MAP -> new KeyedMap<>(this, state);
@@ -69,6 +87,8 @@ public final class KeyedBackend<K> extends AbstractKeyedStateBackend<K> {
             case AGGREGATING -> new KeyedAggregating<>(this, state, ((AggregatingStateDescriptor) descriptor).getAggregateFunction());
             default -> throw new UnsupportedOperationException("Keelstate has no state of type " + descriptor.getType() + ".");
         };
+        byName.put(descriptor.getName(), created);
+        return (I) created;
     }
 
     @Override

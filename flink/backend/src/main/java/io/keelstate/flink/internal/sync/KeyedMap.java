@@ -1,7 +1,9 @@
 package io.keelstate.flink.internal.sync;
 
+import io.keelstate.client.Page;
 import io.keelstate.client.Row;
 import io.keelstate.flink.internal.cache.Op;
+import io.keelstate.flink.internal.cache.Range;
 import io.keelstate.flink.internal.cache.RowKeys;
 import io.keelstate.flink.internal.state.Codec;
 import io.keelstate.flink.internal.state.RowIterator;
@@ -13,12 +15,14 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.function.Function;
+import javax.annotation.Nullable;
 import org.apache.flink.api.common.typeutils.TypeSerializer;
 import org.apache.flink.api.common.typeutils.base.MapSerializer;
 import org.apache.flink.queryablestate.client.state.serialization.KvStateSerializer;
 import org.apache.flink.runtime.state.internal.InternalMapState;
 
-final class KeyedMap<K, N, U, V> extends KeyedState<K, N, Map<U, V>> implements InternalMapState<K, N, U, V> {
+/** Its iterators show changes during the iteration exactly when those of RocksDB do. */
+public final class KeyedMap<K, N, U, V> extends KeyedState<K, N, Map<U, V>> implements InternalMapState<K, N, U, V> {
     private final Codec<U> keys;
     private final Codec<V> values;
 
@@ -31,6 +35,12 @@ final class KeyedMap<K, N, U, V> extends KeyedState<K, N, Map<U, V>> implements 
 
     private byte[] rowKey(U key) {
         return table.checked(keys.writeAfter(cell(), key));
+    }
+
+    /** The row of an entry of the current key and namespace. */
+    public Range rangeOf(U key) {
+        Range map = range(1);
+        return Range.ofKey(map.group(), table.checked(keys.writeAfter(map.from(), key)));
     }
 
     @Override
@@ -91,12 +101,16 @@ final class KeyedMap<K, N, U, V> extends KeyedState<K, N, Map<U, V>> implements 
         return entries().iterator();
     }
 
+    public Iterable<StoredEntry<U, V>> storedEntries() {
+        return view(entry -> entry);
+    }
+
     /** It stays with the key and namespace that are current now. */
-    private <T> Iterable<T> view(Function<Map.Entry<U, V>, T> part) {
+    private <T> Iterable<T> view(Function<StoredEntry<U, V>, T> part) {
         int group = group();
         byte[] cell = cell();
         return () -> new Iterator<>() {
-            private final RowIterator rows = rows(group, cell);
+            private final RowIterator rows = rows(group, cell, KeyedMap.this::run);
             private Entry current;
 
             @Override
@@ -112,17 +126,17 @@ final class KeyedMap<K, N, U, V> extends KeyedState<K, N, Map<U, V>> implements 
 
             @Override
             public void remove() {
-                if (current == null || current.stored == null) {
+                if (current == null) {
                     throw new IllegalStateException("Call next before each remove.");
                 }
-                current.store(null);
+                current.remove();
             }
         };
     }
 
-    private RowIterator rows(int group, byte[] cell) {
+    private static RowIterator rows(int group, byte[] cell, Function<Op<Page>, Page> runner) {
         byte[] end = RowKeys.prefixEnd(cell);
-        return new RowIterator(cell, from -> cache.run(Op.pageOfCell(group, from, end, RowIterator.PAGE_ROWS)));
+        return new RowIterator(cell, from -> runner.apply(Op.fullPageOfCell(group, from, end, RowIterator.PAGE_ROWS)));
     }
 
     @Override
@@ -130,13 +144,13 @@ final class KeyedMap<K, N, U, V> extends KeyedState<K, N, Map<U, V>> implements 
         MapSerializer<U, V> serializer = (MapSerializer<U, V>) own;
         Codec<U> ownKeys = new Codec<>(serializer.getKeySerializer());
         Codec<V> ownValues = new Codec<>(serializer.getValueSerializer());
-        List<Map.Entry<U, V>> entries = rows(group, cell).stream().<Map.Entry<U, V>>map(
+        List<Map.Entry<U, V>> entries = rows(group, cell, cache::run).stream().<Map.Entry<U, V>>map(
                 row -> new AbstractMap.SimpleEntry<>(ownKeys.read(row.key(), cell.length), ownValues.readMapValue(row.value()))).toList();
         return entries.isEmpty() ? null : KvStateSerializer.serializeMap(entries, serializer.getKeySerializer(), serializer.getValueSerializer());
     }
 
     /** Deserializes only what the job asks for. */
-    private final class Entry implements Map.Entry<U, V> {
+    private final class Entry implements StoredEntry<U, V> {
         private final int group;
         private final int cellLength;
         private final byte[] rowKey;
@@ -153,9 +167,22 @@ final class KeyedMap<K, N, U, V> extends KeyedState<K, N, Map<U, V>> implements 
         }
 
         private void store(byte[] bytes) {
-            cache.run(Op.put(group, rowKey, bytes));
+            run(Op.put(group, rowKey, bytes));
             stored = bytes;
             value = null;
+        }
+
+        @Override
+        public void remove() {
+            if (stored == null) {
+                throw new IllegalStateException("Call next before each remove.");
+            }
+            store(null);
+        }
+
+        @Override
+        public void replaceIfUnchanged(@Nullable V next) {
+            run(Op.swap(group, rowKey, stored, next == null ? null : values.writeMapValue(next)));
         }
 
         @Override

@@ -1,7 +1,10 @@
 package io.keelstate.flink.internal.sync;
 
 import io.keelstate.flink.internal.cache.Cache;
+import io.keelstate.flink.internal.cache.Op;
+import io.keelstate.flink.internal.cache.Range;
 import io.keelstate.flink.internal.state.Cells;
+import io.keelstate.flink.internal.state.Kind;
 import io.keelstate.flink.internal.state.Table;
 import io.keelstate.flink.internal.state.Tables;
 import java.io.IOException;
@@ -11,7 +14,7 @@ import org.apache.flink.queryablestate.client.state.serialization.KvStateSeriali
 import org.apache.flink.runtime.state.internal.InternalKvState;
 
 /** What the five kinds of state share. */
-abstract class KeyedState<K, N, V> implements InternalKvState<K, N, V> {
+public abstract class KeyedState<K, N, V> implements InternalKvState<K, N, V> {
     final Cache cache;
     final Table table;
     private final KeyedBackend<K> backend;
@@ -25,12 +28,31 @@ abstract class KeyedState<K, N, V> implements InternalKvState<K, N, V> {
         table = state.table();
     }
 
+    /** Every read and write of the task calls this or {@link #cell()} first. */
     final int group() {
+        backend.beforeAccess.run();
         return backend.cells.group();
     }
 
     final byte[] cell() {
+        backend.beforeAccess.run();
         return cell(namespace);
+    }
+
+    /** For a key that an iterator has kept. */
+    final <T> T run(Op<T> op) {
+        backend.beforeAccess.run();
+        return cache.run(op);
+    }
+
+    public final N namespace() {
+        return namespace;
+    }
+
+    /** The value, or the first rows of the list or map, of the current key and namespace. */
+    public final Range range(int rows) {
+        return table.kind() == Kind.VALUE ? Range.ofKey(backend.cells.group(), cell(namespace))
+                : Range.ofCell(backend.cells.group(), cell(namespace), rows);
     }
 
     final byte[] cell(N in) {

@@ -139,11 +139,11 @@ class CacheModelTest {
     /** The check runs on the test's thread, outside any future that would swallow its failure. */
     private <T> void start(int key, Op<T> op, Consumer<T> check) {
         busy.add(key);
-        cache.start(List.of(new Cache.Call<>(op, (result, failure) -> upkeep.add(() -> {
+        cache.start(op).whenComplete((result, failure) -> upkeep.add(() -> {
             assertThat(failure).isNull();
             busy.remove(key);
             check.accept(result);
-        }))));
+        }));
         runUpkeep();
     }
 

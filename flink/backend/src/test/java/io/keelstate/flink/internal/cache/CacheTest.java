@@ -91,7 +91,9 @@ class CacheTest {
         List<byte[]> answers = new ArrayList<>();
         List<Cache.Call<?>> calls = new ArrayList<>();
         for (int i = 0; i < 1000; i++) {
-            calls.add(new Cache.Call<>(Op.get(0, key(i)), (value, failure) -> answers.add(value)));
+            Cache.Call<byte[]> call = new Cache.Call<>(Op.get(0, key(i)));
+            call.done().thenAccept(answers::add);
+            calls.add(call);
         }
         cache(1).start(calls);
         runUpkeep();
