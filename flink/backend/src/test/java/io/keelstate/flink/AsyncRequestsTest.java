@@ -84,7 +84,8 @@ class AsyncRequestsTest {
         try (Job job = new Job(Job.config(LocalCluster.shared(), mode, dir), 1, through(new Merging()))) {
             job.emit(6).checkpoint();
             job.failTask();
-            assertThat(job.finish(11)).containsExactly("2: null", "2: null", "2: null", "0: [0, 3, 1, 4, 2, 5]", "0: 15", "0: 15",
+            assertThat(job.finish(11))
+                    .containsExactly("2: null", "2: null", "2: null", "0: [0, 3, 1, 4, 2, 5]", "0: 15", "0: 15",
                     "1: null", "1: null", "1: null");
         }
     }

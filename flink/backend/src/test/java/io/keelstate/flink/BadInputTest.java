@@ -2,19 +2,16 @@ package io.keelstate.flink;
 
 import static io.keelstate.flink.Rig.checkpoint;
 import static io.keelstate.flink.Rig.state;
-import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatCode;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import io.keelstate.client.testing.LocalCluster;
 import io.keelstate.client.testing.Ports;
-import io.keelstate.flink.internal.cache.RowKeys;
 import java.time.Duration;
 import java.util.Arrays;
 import java.util.List;
 import java.util.UUID;
 import org.apache.flink.api.common.state.ListStateDescriptor;
-import org.apache.flink.api.common.state.MapStateDescriptor;
 import org.apache.flink.api.common.state.ValueStateDescriptor;
 import org.apache.flink.api.common.typeinfo.Types;
 import org.apache.flink.api.common.typeutils.base.StringSerializer;
@@ -139,24 +136,5 @@ class BadInputTest {
         var backend = rig.open(written());
         assertThatThrownBy(() -> state(backend, new ListStateDescriptor<>("value", Types.INT)))
                 .hasMessageContainingAll("\"value\"", "VALUE", "LIST", "rename the state");
-    }
-
-    @Test
-    void oversizedKeyIsRefusedAndTheLargestWorks() throws Exception {
-        ListStateDescriptor<byte[]> list = new ListStateDescriptor<>("list", byte[].class);
-        var backend = rig.open(StringSerializer.INSTANCE, 0, 1, List.of());
-        // A row's key also has the state's prefix, two lengths and the namespace.
-        String longest = "k".repeat(RowKeys.MAX_BYTES - RowKeys.PREFIX_BYTES - 7);
-        backend.setCurrentKey(longest + "k");
-        assertThatThrownBy(() -> state(backend, list).add(new byte[1]))
-                .hasMessageContainingAll("state \"list\"", "allows " + RowKeys.MAX_BYTES, "hash");
-        backend.setCurrentKey("short");
-        assertThatThrownBy(() -> state(backend, new MapStateDescriptor<>("map", Types.STRING, Types.INT)).put(longest, 1))
-                .hasMessageContaining("state \"map\"");
-        backend.setCurrentKey(longest);
-        state(backend, list).add(new byte[2 << 20]);
-        var restored = rig.open(StringSerializer.INSTANCE, 0, 1, List.of(checkpoint(backend)));
-        restored.setCurrentKey(longest);
-        assertThat(state(restored, list).get()).map(element -> element.length).containsExactly(2 << 20);
     }
 }

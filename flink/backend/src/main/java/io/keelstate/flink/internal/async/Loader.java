@@ -150,7 +150,8 @@ final class Loader<K> implements StateExecutor {
         List<Range> ranges = new ArrayList<>(readers.size());
         readers.forEach(reader -> reader.takeRanges(ranges));
         InternalAsyncFuture<?> request = ((Requests) container).all.get(0).getFuture();
-        // It is registered before the request can complete, so Flink runs it as mail, and what it throws fails the task.
+        // It is registered before the request can complete, so Flink runs it as mail, and what it throws fails the
+        // task.
         request.thenAccept(nothing -> {
             underWay--;
             readers.forEach(Reader::loaded);

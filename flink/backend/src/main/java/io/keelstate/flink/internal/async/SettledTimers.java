@@ -37,8 +37,8 @@ final class SettledTimers<T> implements KeyGroupedInternalPriorityQueue<T> {
     }
 
     /**
-     * Only the time of the last timer shows how far the watermark is. Timers of that time fire while others wait, and so
-     * share their reads. Any later one may be the last that Flink looks at.
+     * Only the time of the last timer shows how far the watermark is. Timers of that time fire while others wait, and
+     * so share their reads. Any later one may be the last that Flink looks at.
      */
     private boolean isHeadSettled() {
         InternalTimer<?, ?> head = head();
@@ -57,7 +57,9 @@ final class SettledTimers<T> implements KeyGroupedInternalPriorityQueue<T> {
         return timer != null && timer.getTimestamp() <= System.currentTimeMillis();
     }
 
-    /** Flink also looks at the head when the job sets a timer. No other record may run in the middle of the job's code. */
+    /**
+     * Flink also looks at the head when the job sets a timer. No other record may run in the middle of the job's code.
+     */
     private static boolean isRegistering() {
         return StackWalker.getInstance().walk(frames -> frames.limit(4)
                 .anyMatch(frame -> frame.getMethodName().equals("registerProcessingTimeTimer")));

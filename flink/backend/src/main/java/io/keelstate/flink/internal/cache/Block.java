@@ -11,8 +11,8 @@ import java.util.List;
 final class Block {
     /** The size above which a block is split. */
     static final int MAX_BYTES = 4096;
-    /** A row's flags, the length of its key, and the length of its value. */
-    static final int HEADER = 1 + 2 + 4;
+    /** The length of a row's key with its flags in the lowest bits, and the length of its value. */
+    static final int HEADER = 4 + 4;
 
     /** What a row costs while it is in flight, besides its bytes: two arrays, a record and a protobuf entry. */
     static final int FLIGHT_OVERHEAD = 160;
@@ -21,10 +21,10 @@ final class Block {
     private static final int DELETED = 2;
     /** The store may have the key, so deleting it takes a write. */
     private static final int STORED = 4;
+    private static final int FLAG_BITS = 3;
     /** The block, the headers of its four arrays, and its entries in the group's tree and the dirty set. */
     private static final int OVERHEAD = 80 + 4 * 20 + 40 + 40;
 
-    private static final VarHandle CHAR = MethodHandles.byteArrayViewVarHandle(char[].class, ByteOrder.LITTLE_ENDIAN);
     private static final VarHandle INT = MethodHandles.byteArrayViewVarHandle(int[].class, ByteOrder.LITTLE_ENDIAN);
     private static final int[] NO_ROWS = {};
 
@@ -89,11 +89,11 @@ final class Block {
     }
 
     private int keyLength(int at) {
-        return (char) CHAR.get(data, at + 1);
+        return (int) INT.get(data, at) >>> FLAG_BITS;
     }
 
     private int valueLength(int at) {
-        return (int) INT.get(data, at + 3);
+        return (int) INT.get(data, at + 4);
     }
 
     private int size(int at) {
@@ -213,9 +213,8 @@ final class Block {
 
     private int store(int flags, byte[] key, byte[] value) {
         int at = used;
-        data[at] = (byte) flags;
-        CHAR.set(data, at + 1, (char) key.length);
-        INT.set(data, at + 3, value.length);
+        INT.set(data, at, key.length << FLAG_BITS | flags);
+        INT.set(data, at + 4, value.length);
         System.arraycopy(key, 0, data, at + HEADER, key.length);
         System.arraycopy(value, 0, data, at + HEADER + key.length, value.length);
         used += size(at);
@@ -292,7 +291,7 @@ final class Block {
             if (isDeleted(i)) {
                 live -= size(at);
             } else {
-                data[at] = STORED;
+                data[at] = (byte) (data[at] & ~DIRTY | STORED);
                 offsets[kept++] = at;
             }
         }

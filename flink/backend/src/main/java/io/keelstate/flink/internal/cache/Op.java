@@ -80,8 +80,8 @@ public abstract class Op<T> {
     }
 
     /**
-     * Exactly so many rows of a cell, unless it ends earlier. The next page starts right behind the last row, so what an
-     * iteration sees of changes does not depend on what is cached.
+     * Exactly so many rows of a cell, unless it ends earlier. The next page starts right behind the last row, so what
+     * an iteration sees of changes does not depend on what is cached.
      */
     public static Op<Page> fullPageOfCell(int group, byte[] from, byte[] end, int count) {
         return new Op<>(group) {

@@ -11,8 +11,6 @@ import java.util.Arrays;
  */
 public final class RowKeys {
     public static final int PREFIX_BYTES = 6;
-    /** What the cluster allows, less the room for the number of a list segment and of a chunk. */
-    public static final int MAX_BYTES = (32 << 10) - 16;
     public static final byte[] FIRST = {};
     /** Above every row. */
     public static final byte[] END = {(byte) 0x80};
@@ -21,10 +19,14 @@ public final class RowKeys {
 
     /** The prefix depends on the name alone, because subtasks register their states in different orders. */
     public static byte[] statePrefix(String name) {
+        byte[] hash = sha256(name.getBytes(StandardCharsets.UTF_8));
+        hash[0] &= 0x7F;
+        return Arrays.copyOf(hash, PREFIX_BYTES);
+    }
+
+    public static byte[] sha256(byte[] bytes) {
         try {
-            byte[] hash = MessageDigest.getInstance("SHA-256").digest(name.getBytes(StandardCharsets.UTF_8));
-            hash[0] &= 0x7F;
-            return Arrays.copyOf(hash, PREFIX_BYTES);
+            return MessageDigest.getInstance("SHA-256").digest(bytes);
         } catch (NoSuchAlgorithmException e) {
             throw new IllegalStateException(e);
         }
@@ -34,8 +36,9 @@ public final class RowKeys {
     public static byte[] of(byte[] prefix, byte[] source, int from, int cellEnd) {
         int length = cellEnd - from;
         int at = PREFIX_BYTES;
-        byte[] key = Arrays.copyOf(prefix, at + (length < 1 << 7 ? 1 : length < 1 << 14 ? 2 : 3) + source.length - from);
-        for (; length >= 0x80 && at < PREFIX_BYTES + 2; length >>>= 7) {
+        int lengthBytes = (Integer.SIZE - 1 - Integer.numberOfLeadingZeros(length | 1)) / 7 + 1;
+        byte[] key = Arrays.copyOf(prefix, at + lengthBytes + source.length - from);
+        for (; length >= 0x80; length >>>= 7) {
             key[at++] = (byte) (length | 0x80);
         }
         key[at++] = (byte) length;

@@ -12,6 +12,7 @@ import io.keelstate.flink.internal.cache.RowStore;
 import io.keelstate.flink.internal.cache.StoreException;
 import java.nio.ByteBuffer;
 import java.util.ArrayList;
+import java.util.BitSet;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -19,7 +20,9 @@ import java.util.SortedMap;
 import java.util.TreeMap;
 import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
+import java.util.function.Consumer;
 import java.util.function.Function;
+import javax.annotation.concurrent.GuardedBy;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 
@@ -46,8 +49,8 @@ public final class Branches implements RowStore, AutoCloseable {
         }
     }
 
-    /** A mark that is being made. */
-    public record Pending(Marked marked, CompletableFuture<Void> stored) {}
+    /** A mark that is being made. Once it is stored, it is known exactly where it has long keys. */
+    public record Pending(Marked marked, CompletableFuture<Marked> stored) {}
 
     /** A version that only this process can read, and that ends with it. */
     public record Frozen(RowSource rows, Runnable close) {}
@@ -58,6 +61,8 @@ public final class Branches implements RowStore, AutoCloseable {
     private final String label;
     private final String id = newId();
     private final SortedMap<Integer, Branch> branches = new TreeMap<>();
+    @GuardedBy("this")
+    private final BitSet withLongKeys = new BitSet();
     private final RowSource reader;
     private volatile CompletableFuture<Void> written = CompletableFuture.completedFuture(null);
     private boolean closed;
@@ -68,7 +73,7 @@ public final class Branches implements RowStore, AutoCloseable {
         this.application = application;
         this.placement = placement;
         this.label = label;
-        reader = new PartitionReader(connection, this::contents, () -> written);
+        reader = new LongKeys(new PartitionReader(connection, this::contents, () -> written));
     }
 
     /** Checkpoint ids repeat across jobs and JobManager failovers, so they are only labels. */
@@ -83,6 +88,7 @@ public final class Branches implements RowStore, AutoCloseable {
         from.groups().forEach((group, large) -> {
             if (placement.range().contains(group)) {
                 opening.add(open(group, from.mark().id(), large, calls));
+                withLongKeys.set(group, from.withLongKeys().get(group));
             }
         });
         return send("opening mark " + from.mark().id(), calls, opening).exceptionally(failure -> {
@@ -158,7 +164,13 @@ public final class Branches implements RowStore, AutoCloseable {
             }
             Branch branch = branches.get(group);
             List<Row> stored = new ArrayList<>(changes.size());
-            changes.forEach(row -> Chunks.encode(row, branch.large, stored));
+            Consumer<Row> chunks = row -> Chunks.encode(row, branch.large, stored);
+            for (Row row : changes) {
+                LongKeys.encode(row, chunks);
+                if (row.value() != null && LongKeys.isLong(row.key())) {
+                    withLongKeys.set(group);
+                }
+            }
             branch.writes += stored.size();
             for (int start = 0, end = 0; start < stored.size(); start = end) {
                 for (int bytes = 0; end < stored.size() && bytes < MUTATION_BYTES; end++) {
@@ -179,7 +191,9 @@ public final class Branches implements RowStore, AutoCloseable {
         SortedMap<Integer, Map<ByteBuffer, Integer>> groups = new TreeMap<>();
         branches.forEach((group, branch) -> groups.put(group, Map.copyOf(branch.large)));
         List<Mutation> calls = each(branch -> branch.partition.mark(id, mark.id(), label + ", " + what, branch.writes));
-        return new Pending(new Marked(mark, groups), send("storing " + what, calls, List.of()));
+        Marked marked = new Marked(mark, groups, (BitSet) withLongKeys.clone());
+        return new Pending(marked, send("storing " + what, calls, List.of())
+                .thenCompose(done -> marked.narrowed(connection, application)));
     }
 
     /** Releases a mark that no checkpoint has. It comes after the call that makes the mark, and works after {@link #close}. */
@@ -202,7 +216,7 @@ public final class Branches implements RowStore, AutoCloseable {
         Connection own = connection.share();
         RowSource rows = new PartitionReader(own,
                 group -> partitions.containsKey(group) ? opened.thenApply(done -> partitions.get(group).ownBranch(copy)) : null);
-        return new Frozen(rows, () -> {
+        return new Frozen(new LongKeys(rows), () -> {
             List<Mutation> undo = new ArrayList<>();
             partitions.values().forEach(partition -> undo.addAll(List.of(partition.close(copy), partition.release(copy))));
             cleanUp(own, "closing the branch of a " + what, undo);

@@ -4,6 +4,7 @@ import io.keelstate.flink.internal.cache.StoreException;
 import io.keelstate.flink.internal.cluster.Branches;
 import io.keelstate.flink.internal.cluster.Mark;
 import io.keelstate.flink.internal.cluster.MarkFileSystem;
+import io.keelstate.flink.internal.cluster.Marked;
 import java.io.Closeable;
 import java.io.IOException;
 import java.util.List;
@@ -46,8 +47,9 @@ public final class Checkpoint extends FutureTask<SnapshotResult<KeyedStateHandle
     }
 
     /** @param owner is closed with the backend */
-    public static RunnableFuture<SnapshotResult<KeyedStateHandle>> of(long id, Manifest manifest, CompletableFuture<Void> stored,
-            Branches branches, CheckpointStreamFactory streams, CloseableRegistry owner) throws IOException {
+    public static RunnableFuture<SnapshotResult<KeyedStateHandle>> of(long id, Manifest manifest,
+            CompletableFuture<Marked> stored, Branches branches, CheckpointStreamFactory streams,
+            CloseableRegistry owner) throws IOException {
         Checkpoint checkpoint = new Checkpoint(new Writing(id, manifest, stored, streams, new CloseableRegistry()), branches, owner);
         owner.registerCloseable(checkpoint.cancel);
         return checkpoint;
@@ -83,22 +85,22 @@ public final class Checkpoint extends FutureTask<SnapshotResult<KeyedStateHandle
         }
     }
 
-    private record Writing(long id, Manifest manifest, CompletableFuture<Void> stored, CheckpointStreamFactory streams,
-            CloseableRegistry open) {
+    private record Writing(long id, Manifest manifest, CompletableFuture<Marked> stored,
+            CheckpointStreamFactory streams, CloseableRegistry open) {
         SnapshotResult<KeyedStateHandle> handle() throws IOException {
             open.registerCloseable(() -> stored.cancel(false));
-            StoreException.await(stored);
-            Mark mark = manifest.marked().mark();
+            Marked marked = StoreException.await(stored);
+            Mark mark = marked.mark();
             HandleAndLocalPath file = HandleAndLocalPath.of(new FileStateHandle(MarkFileSystem.pathOf(mark), 0), mark.id());
             // Flink's metadata can hold only its own classes of handles.
             return SnapshotResult.of(new IncrementalRemoteKeyedStateHandle(UUID.randomUUID(), mark.placement().range(), id, List.of(),
-                    List.of(file), writeManifest()));
+                    List.of(file), writeManifest(marked)));
         }
 
-        private StreamStateHandle writeManifest() throws IOException {
+        private StreamStateHandle writeManifest(Marked marked) throws IOException {
             CheckpointStateOutputStream out = streams.createCheckpointStateOutputStream(CheckpointedStateScope.EXCLUSIVE);
             open.registerCloseable(out);
-            out.write(manifest.encode());
+            out.write(new Manifest(marked, manifest.sequence(), manifest.keySerializer(), manifest.schemas()).encode());
             if (!open.unregisterCloseable(out)) {
                 throw new CancellationException("The checkpoint was cancelled.");
             }

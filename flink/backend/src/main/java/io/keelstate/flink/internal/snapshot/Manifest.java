@@ -29,7 +29,9 @@ import org.apache.flink.runtime.state.KeyGroupRange;
 public record Manifest(Marked marked, long sequence, byte[] keySerializer, List<Schema> schemas) {
     /** "KSFM" */
     private static final int MAGIC = 0x4B53464D;
-    private static final int VERSION = 1;
+    private static final int FIRST_VERSION = 1;
+    /** A jar that knows only the first would take the stubs of long keys for rows. Other checkpoints keep the first. */
+    private static final int LONG_KEYS_VERSION = 2;
     private static final List<Kind> KINDS = List.of(Kind.VALUE, Kind.LIST, Kind.MAP, Kind.TIMERS);
 
     public static byte[] describe(TypeSerializer<?> keys) throws IOException {
@@ -45,13 +47,16 @@ public record Manifest(Marked marked, long sequence, byte[] keySerializer, List<
     public byte[] encode() throws IOException {
         DataOutputSerializer out = new DataOutputSerializer(1024);
         out.writeInt(MAGIC);
-        out.writeByte(VERSION);
+        out.writeByte(marked.withLongKeys().isEmpty() ? FIRST_VERSION : LONG_KEYS_VERSION);
         marked.mark().write(out);
         out.writeLong(sequence);
         int first = marked.mark().placement().range().getStartKeyGroup();
         BitSet used = new BitSet();
         marked.groups().keySet().forEach(used::set);
         writeGroups(out, used, first);
+        if (!marked.withLongKeys().isEmpty()) {
+            writeGroups(out, marked.withLongKeys(), first);
+        }
         out.writeInt(marked.groups().values().stream().mapToInt(Map::size).sum());
         for (Map.Entry<Integer, Map<ByteBuffer, Integer>> group : marked.groups().entrySet()) {
             for (Map.Entry<ByteBuffer, Integer> large : new TreeMap<>(group.getValue()).entrySet()) {
@@ -83,12 +88,14 @@ public record Manifest(Marked marked, long sequence, byte[] keySerializer, List<
         if (!isOne(bytes) || length <= Integer.BYTES || checksum(bytes, length) != ByteBuffer.wrap(bytes).getInt(length)) {
             throw damaged(null);
         }
-        if (bytes[Integer.BYTES] != VERSION) {
-            throw new IOException("The checkpoint has version " + (bytes[Integer.BYTES] & 0xFF)
-                    + " of Keelstate's format, and this jar reads version " + VERSION + ". Use the jar that wrote it, or a later one.");
+        int version = bytes[Integer.BYTES] & 0xFF;
+        if (version < FIRST_VERSION || version > LONG_KEYS_VERSION) {
+            throw new IOException("The checkpoint has version " + version
+                    + " of Keelstate's format, and this jar reads "
+                    + "up to version " + LONG_KEYS_VERSION + ". Use the jar that wrote it, or a later one.");
         }
         try {
-            return read(new DataInputDeserializer(bytes, Integer.BYTES + 1, length - Integer.BYTES - 1));
+            return read(new DataInputDeserializer(bytes, Integer.BYTES + 1, length - Integer.BYTES - 1), version);
         } catch (IOException e) {
             throw damaged(e);
         }
@@ -98,12 +105,14 @@ public record Manifest(Marked marked, long sequence, byte[] keySerializer, List<
         return new IOException("Keelstate's part of the checkpoint's metadata is damaged. Restore another checkpoint or a savepoint.", cause);
     }
 
-    private static Manifest read(DataInputDeserializer in) throws IOException {
+    private static Manifest read(DataInputDeserializer in, int version) throws IOException {
         Mark mark = Mark.read(in);
         long sequence = in.readLong();
         KeyGroupRange range = mark.placement().range();
         SortedMap<Integer, Map<ByteBuffer, Integer>> groups = new TreeMap<>();
         readGroups(in, range).stream().forEach(group -> groups.put(group, new HashMap<>()));
+        BitSet withLongKeys = version == LONG_KEYS_VERSION ? readGroups(in, range) : new BitSet();
+        require(withLongKeys.stream().allMatch(groups::containsKey));
         for (int n = in.readInt(); n > 0; n--) {
             Map<ByteBuffer, Integer> large = groups.get(in.readInt());
             require(large != null);
@@ -119,7 +128,7 @@ public record Manifest(Marked marked, long sequence, byte[] keySerializer, List<
             schemas.add(new Schema(name, KINDS.get(kind), in.readInt(), readBytes(in), written));
         }
         require(in.available() == 0);
-        return new Manifest(new Marked(mark, groups), sequence, keySerializer, schemas);
+        return new Manifest(new Marked(mark, groups, withLongKeys), sequence, keySerializer, schemas);
     }
 
     private static void require(boolean holds) throws IOException {

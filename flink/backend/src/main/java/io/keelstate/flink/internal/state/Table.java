@@ -1,7 +1,6 @@
 package io.keelstate.flink.internal.state;
 
 import io.keelstate.flink.internal.cache.RowKeys;
-import io.keelstate.flink.internal.cache.StoreException;
 import java.io.IOException;
 import java.util.ArrayList;
 import java.util.Arrays;
@@ -42,16 +41,7 @@ public final class Table {
 
     /** Makes a row's key of source[from, cellEnd) as the cell and the rest of source as the suffix. */
     public byte[] key(byte[] source, int from, int cellEnd) {
-        return checked(RowKeys.of(prefix, source, from, cellEnd));
-    }
-
-    public byte[] checked(byte[] key) {
-        if (key.length > RowKeys.MAX_BYTES) {
-            throw new StoreException("The key, namespace and map key of state \"" + name + "\" take " + key.length
-                    + " bytes, and state.backend.type: keelstate allows " + RowKeys.MAX_BYTES
-                    + ". Key by a hash of the long field, and keep the field in the value.");
-        }
-        return key;
+        return RowKeys.of(prefix, source, from, cellEnd);
     }
 
     void restore(Schema schema) {

@@ -24,7 +24,6 @@ public final class TimerSet<T> extends AbstractHeapPriorityQueueElement implemen
     private static final byte[] NOTHING = {};
 
     private final Cache cache;
-    private final Table table;
     private final int group;
     private final Codec<T> codec;
     private final byte[] cell;
@@ -39,7 +38,6 @@ public final class TimerSet<T> extends AbstractHeapPriorityQueueElement implemen
 
     public TimerSet(Cache cache, Table table, int group, Codec<T> codec) {
         this.cache = cache;
-        this.table = table;
         this.group = group;
         this.codec = codec;
         cell = table.key(NOTHING, 0, 0);
@@ -82,7 +80,7 @@ public final class TimerSet<T> extends AbstractHeapPriorityQueueElement implemen
     }
 
     private byte[] keyOf(T timer) {
-        return table.checked(codec.writeAfter(cell, timer));
+        return codec.writeAfter(cell, timer);
     }
 
     @Override

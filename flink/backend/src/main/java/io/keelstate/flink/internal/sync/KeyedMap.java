@@ -34,13 +34,13 @@ public final class KeyedMap<K, N, U, V> extends KeyedState<K, N, Map<U, V>> impl
     }
 
     private byte[] rowKey(U key) {
-        return table.checked(keys.writeAfter(cell(), key));
+        return keys.writeAfter(cell(), key);
     }
 
     /** The row of an entry of the current key and namespace. */
     public Range rangeOf(U key) {
         Range map = range(1);
-        return Range.ofKey(map.group(), table.checked(keys.writeAfter(map.from(), key)));
+        return Range.ofKey(map.group(), keys.writeAfter(map.from(), key));
     }
 
     @Override

@@ -19,6 +19,7 @@ import java.nio.ByteBuffer;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.util.Arrays;
+import java.util.BitSet;
 import java.util.HexFormat;
 import java.util.List;
 import java.util.Map;
@@ -44,11 +45,13 @@ class FormatsTest {
     private static final HexFormat HEX = HexFormat.of();
     private static final int ROUNDS = Integer.getInteger("fuzz.rounds", 20_000);
 
-    private static Manifest manifest() throws IOException {
+    private static Manifest manifest(int... withLongKeys) throws IOException {
+        BitSet groups = new BitSet();
+        Arrays.stream(withLongKeys).forEach(groups::set);
         Placement placement = new Placement("flink", "jobs", KeyGroupRange.of(130, 139), new Placement.Lineage(7, 256))
                 .continuing(new Placement("flink", "jobs", KeyGroupRange.of(100, 133), new Placement.Lineage(-2, 256)));
         Marked marked = new Marked(new Mark("cluster", "0123abcd", placement),
-                new TreeMap<>(Map.of(130, Map.of(), 139, Map.of(ByteBuffer.wrap(new byte[] {1, 2}), 5))));
+                new TreeMap<>(Map.of(130, Map.of(), 139, Map.of(ByteBuffer.wrap(new byte[] {1, 2}), 5))), groups);
         Schema schema = Schema.of(new RegisteredKeyValueStateBackendMetaInfo<>(StateDescriptor.Type.LIST, "amounts",
                 VoidNamespaceSerializer.INSTANCE, new ListSerializer<>(LongSerializer.INSTANCE)).snapshot(),
                 Tables.groupsOf(KeyGroupRange.of(131, 139)));
@@ -92,6 +95,19 @@ class FormatsTest {
     }
 
     @Test
+    void onlyAManifestWithLongKeysHasVersionTwo() throws IOException {
+        java.nio.file.Path golden = GOLDEN.resolveSibling("../v2/manifest.txt");
+        if (Boolean.getBoolean("rewrite")) {
+            Files.writeString(golden, HEX.formatHex(manifest(139).encode()) + "\n");
+        }
+        byte[] frozen = HEX.parseHex(Files.readString(golden).strip());
+        assertThat(manifest(139).encode()).isEqualTo(frozen);
+        assertThat(frozen[4]).isEqualTo((byte) 2);
+        assertThat(Manifest.decode(frozen).marked().withLongKeys().stream()).containsExactly(139);
+        assertThat(manifest().encode()[4]).isEqualTo((byte) 1);
+    }
+
+    @Test
     void aDamagedOrNewerManifestIsRefused() throws IOException {
         byte[] good = manifest().encode();
         for (int i = 0; i < good.length; i++) {
@@ -101,8 +117,8 @@ class FormatsTest {
             byte[] cut = Arrays.copyOf(good, i);
             assertThatThrownBy(() -> Manifest.decode(cut)).hasMessageContaining("damaged");
         }
-        good[4] = 2;
-        assertThatThrownBy(() -> Manifest.decode(sealed(good))).hasMessageContaining("version 2");
+        good[4] = 3;
+        assertThatThrownBy(() -> Manifest.decode(sealed(good))).hasMessageContaining("version 3");
     }
 
     private static byte[] sealed(byte[] bytes) {
@@ -136,6 +152,7 @@ class FormatsTest {
     @Test
     void fuzzManifest() throws IOException {
         fuzz(manifest().encode(), FormatsTest::sealed, bytes -> Manifest.decode(bytes).encode());
+        fuzz(manifest(139).encode(), FormatsTest::sealed, bytes -> Manifest.decode(bytes).encode());
     }
 
     @Test
