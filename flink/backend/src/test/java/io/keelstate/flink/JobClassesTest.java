@@ -42,14 +42,14 @@ class JobClassesTest {
     }
 
     @SuppressWarnings("unchecked")
-    private static Class<Object> compile(Path dir, String fields) throws Exception {
+    static Class<Object> compile(Path dir, String fields) throws Exception {
         Path source = Files.writeString(Files.createDirectory(dir).resolve("Order.java"),
                 "public class Order { " + fields + " public String toString() { return String.valueOf(id); } }");
         assertThat(ToolProvider.getSystemJavaCompiler().run(null, null, null, "-proc:none", "-cp", dir.toString(), source.toString())).isZero();
         return (Class<Object>) new URLClassLoader(new URL[] {dir.toUri().toURL()}, JobClassesTest.class.getClassLoader()).loadClass("Order");
     }
 
-    private static Object order(Class<Object> type, int id) throws Exception {
+    static Object order(Class<Object> type, int id) throws Exception {
         Object order = type.getConstructor().newInstance();
         type.getField("id").setInt(order, id);
         return order;

@@ -16,14 +16,15 @@ import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import org.apache.flink.api.common.typeutils.TypeSerializer;
 import org.apache.flink.api.common.typeutils.TypeSerializerSchemaCompatibility;
-import org.apache.flink.runtime.state.FullSnapshotResources;
+import org.apache.flink.api.common.typeutils.TypeSerializerSnapshot;
 import org.apache.flink.runtime.state.IncrementalKeyedStateHandle;
 import org.apache.flink.runtime.state.IncrementalRemoteKeyedStateHandle;
 import org.apache.flink.runtime.state.KeyGroupsSavepointStateHandle;
-import org.apache.flink.runtime.state.KeyValueStateIterator;
+import org.apache.flink.runtime.state.KeyGroupsStateHandle;
 import org.apache.flink.runtime.state.KeyedStateHandle;
 import org.apache.flink.runtime.state.StateBackend.KeyedStateBackendParameters;
 import org.apache.flink.runtime.state.StateSerializerProvider;
+import org.apache.flink.runtime.state.StreamStateHandle;
 import org.apache.flink.runtime.state.filesystem.FileStateHandle;
 import org.apache.flink.runtime.state.restore.FullSnapshotRestoreOperation;
 import org.apache.flink.runtime.state.restore.KeyGroup;
@@ -36,11 +37,13 @@ import org.apache.flink.util.StateMigrationException;
 public final class Restore<K> {
     private final List<Manifest> manifests = new ArrayList<>();
     private long checkpointId;
-    private final List<KeyedStateHandle> savepoints = new ArrayList<>();
-    private final List<NativeSnapshot> foreign = new ArrayList<>();
+    private final List<Foreign<K>> foreign = new ArrayList<>();
     private final KeyedStateBackendParameters<K> task;
     private final ClassLoader classLoader;
     private TypeSerializer<K> keys;
+
+    /** A snapshot that has the rows itself. */
+    private record Foreign<K>(KeyedStateHandle handle, Header<K> header) {}
 
     public Restore(KeyedStateBackendParameters<K> task, ClassLoader classLoader) throws IOException, StateMigrationException {
         this.task = task;
@@ -48,8 +51,9 @@ public final class Restore<K> {
         keys = task.getKeySerializer();
         for (KeyedStateHandle whole : task.getStateHandles()) {
             KeyedStateHandle handle = whole == null ? null : whole.getIntersection(task.getKeyGroupRange());
-            if (handle instanceof KeyGroupsSavepointStateHandle) {
-                savepoints.add(handle);
+            if (handle instanceof KeyGroupsStateHandle file) {
+                addForeign(file, file,
+                        file instanceof KeyGroupsSavepointStateHandle ? "savepoint" : "hashmap checkpoint");
             } else if (handle != null) {
                 addCheckpoint(handle);
             }
@@ -64,12 +68,23 @@ public final class Restore<K> {
             }
             if (Manifest.isOne(bytes) || namesMark(handle)) {
                 manifests.add(Manifest.decode(bytes));
-                checkKeys(manifests.get(manifests.size() - 1));
+                checkKeys(manifests.get(manifests.size() - 1).keys(classLoader), "checkpoint");
                 checkpointId = incremental.getCheckpointId();
-                return;
+            } else {
+                addForeign(handle, incremental.getMetaDataStateHandle(), "rocksdb checkpoint");
             }
+        } else {
+            throw new IOException("This is a checkpoint or native savepoint of a state backend that "
+                    + "state.backend.type: keelstate cannot read (" + handle.getClass().getSimpleName()
+                    + "). Take a canonical savepoint with that backend, and restore it.");
         }
-        foreign.add(NativeSnapshot.of(handle, classLoader));
+    }
+
+    private void addForeign(KeyedStateHandle handle, StreamStateHandle description, String what)
+            throws IOException, StateMigrationException {
+        Header<K> header = Header.of(description, handle.getKeyGroupRange(), classLoader);
+        checkKeys(header.keys(), what);
+        foreign.add(new Foreign<>(handle, header));
     }
 
     /** It tells a manifest whose first bytes are damaged from the metadata of another backend. */
@@ -78,11 +93,11 @@ public final class Restore<K> {
                 file -> file.getHandle() instanceof FileStateHandle named && MarkFileSystem.SCHEME.equals(named.getFilePath().toUri().getScheme()));
     }
 
-    private void checkKeys(Manifest manifest) throws IOException, StateMigrationException {
-        TypeSerializerSchemaCompatibility<K> fit = keys.snapshotConfiguration().resolveSchemaCompatibility(manifest.keys(classLoader));
+    private void checkKeys(TypeSerializerSnapshot<K> restored, String what) throws StateMigrationException {
+        TypeSerializerSchemaCompatibility<K> fit = keys.snapshotConfiguration().resolveSchemaCompatibility(restored);
         if (fit.isIncompatible() || fit.isCompatibleAfterMigration()) {
-            throw new StateMigrationException("The new key serializer (" + keys + ") must be compatible with the checkpoint's. "
-                    + "Keep the type of the key.");
+            throw new StateMigrationException("The new key serializer (" + keys + ") must be compatible with the "
+                    + what + "'s. Keep the type of the key.");
         }
         keys = fit.isCompatibleWithReconfiguredSerializer() ? fit.getReconfiguredSerializer() : keys;
     }
@@ -132,28 +147,28 @@ public final class Restore<K> {
                 tables.restore(schema);
             }
         }
-        loadSavepoints(tables, cache);
-        for (NativeSnapshot snapshot : foreign) {
-            snapshot.read(task, keys, rows -> copy(rows, tables, cache));
-        }
-    }
-
-    private void loadSavepoints(Tables tables, Cache cache) throws IOException, StateMigrationException {
-        StateSerializerProvider<K> provider = StateSerializerProvider.fromNewRegisteredSerializer(keys);
-        try (ThrowingIterator<SavepointRestoreResult> parts =
-                new FullSnapshotRestoreOperation<>(task.getKeyGroupRange(), classLoader, savepoints, provider).restore()) {
-            for (KeyedStateHandle handle : savepoints) {
-                SavepointRestoreResult part = parts.next();
-                keys = provider.currentSchemaSerializer();
-                try (ThrowingIterator<KeyGroup> groups = part.getRestoredKeyGroups()) {
-                    copy(groups, new RowLoader(part.getStateMetaInfoSnapshots(), handle.getKeyGroupRange(), tables, cache, cells()));
-                }
+        for (Foreign<K> snapshot : foreign) {
+            List<Schema> schemas = snapshot.header.schemas();
+            int maxParallelism = task.getNumberOfKeyGroups();
+            RowLoader loader = new RowLoader(schemas, tables, cache, new Cells<>(keys, maxParallelism), classLoader);
+            if (snapshot.handle instanceof KeyGroupsSavepointStateHandle) {
+                copySavepoint(snapshot.handle, loader);
+            } else if (snapshot.handle instanceof KeyGroupsStateHandle heap) {
+                new HeapSnapshot<>(snapshot.header, keys, maxParallelism, loader, classLoader)
+                        .copy(heap, task.getCancelStreamRegistry());
+            } else {
+                new RocksDbSnapshot((IncrementalKeyedStateHandle) snapshot.handle).copy(task, keys, schemas, loader);
             }
         }
     }
 
-    private Cells<K> cells() {
-        return new Cells<>(keys, task.getNumberOfKeyGroups());
+    private void copySavepoint(KeyedStateHandle handle, RowLoader loader) throws IOException, StateMigrationException {
+        FullSnapshotRestoreOperation<K> reader = new FullSnapshotRestoreOperation<>(task.getKeyGroupRange(),
+                classLoader, List.of(handle), StateSerializerProvider.fromNewRegisteredSerializer(keys));
+        try (ThrowingIterator<SavepointRestoreResult> parts = reader.restore();
+                ThrowingIterator<KeyGroup> groups = parts.next().getRestoredKeyGroups()) {
+            copy(groups, loader);
+        }
     }
 
     private static void copy(ThrowingIterator<KeyGroup> groups, RowLoader loader) throws IOException, StateMigrationException {
@@ -164,16 +179,6 @@ public final class Restore<K> {
                     KeyGroupEntry entry = entries.next();
                     loader.write(group.getKeyGroupId(), entry.getKvStateId(), entry.getKey(), entry.getValue());
                 }
-            }
-        }
-    }
-
-    private void copy(FullSnapshotResources<K> source, Tables tables, Cache cache) throws IOException, StateMigrationException {
-        keys = source.getKeySerializer();
-        RowLoader loader = new RowLoader(source.getMetaInfoSnapshots(), source.getKeyGroupRange(), tables, cache, cells());
-        try (KeyValueStateIterator rows = source.createKVStateIterator()) {
-            for (; rows.isValid(); rows.next()) {
-                loader.write(rows.keyGroup(), rows.kvStateId(), rows.key(), rows.value());
             }
         }
     }

@@ -10,12 +10,8 @@ import io.keelstate.flink.internal.state.Tables;
 import java.io.IOException;
 import java.io.InterruptedIOException;
 import java.util.ArrayList;
-import java.util.BitSet;
 import java.util.List;
 import org.apache.flink.api.common.typeutils.TypeSerializer;
-import org.apache.flink.runtime.state.KeyGroupRange;
-import org.apache.flink.runtime.state.RegisteredKeyValueStateBackendMetaInfo;
-import org.apache.flink.runtime.state.metainfo.StateMetaInfoSnapshot;
 import org.apache.flink.util.StateMigrationException;
 
 /** Writes rows that are in Flink's canonical form. */
@@ -27,17 +23,15 @@ final class RowLoader {
     private final Cache cache;
     private final Cells<?> cells;
 
-    /** @param states those that the rows of the range refer to by their index */
-    RowLoader(List<StateMetaInfoSnapshot> states, KeyGroupRange range, Tables tables, Cache cache, Cells<?> cells)
+    /** @param states those that the rows refer to by their index */
+    RowLoader(List<Schema> states, Tables tables, Cache cache, Cells<?> cells, ClassLoader classLoader)
             throws IOException, StateMigrationException {
         this.cache = cache;
         this.cells = cells;
-        BitSet groups = Tables.groupsOf(range);
-        for (StateMetaInfoSnapshot meta : states) {
-            Schema schema = Schema.of(meta, groups);
+        for (Schema schema : states) {
             tables.restore(schema);
-            targets.add(new Target(tables.find(meta.getName()),
-                    schema.kind() == Kind.MAP ? new RegisteredKeyValueStateBackendMetaInfo<>(meta).getNamespaceSerializer() : null));
+            targets.add(new Target(tables.find(schema.name()), schema.kind() == Kind.MAP
+                    ? Schema.namespacesOf(schema.read(classLoader)).restoreSerializer() : null));
         }
     }
 

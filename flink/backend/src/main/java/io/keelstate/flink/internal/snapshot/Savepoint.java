@@ -3,6 +3,7 @@ package io.keelstate.flink.internal.snapshot;
 import io.keelstate.flink.internal.cluster.Branches;
 import io.keelstate.flink.internal.state.Kind;
 import io.keelstate.flink.internal.state.RowRewriter;
+import io.keelstate.flink.internal.state.SavedState;
 import io.keelstate.flink.internal.state.Table;
 import io.keelstate.flink.internal.state.Tables;
 import java.io.IOException;
@@ -21,7 +22,7 @@ import org.apache.flink.runtime.state.metainfo.StateMetaInfoSnapshot;
 
 /** The state at one instant, for Flink's writer of canonical savepoints. */
 public final class Savepoint<K> implements FullSnapshotResources<K> {
-    /** A state, its number in the savepoint, and what to leave out of it, if anything. */
+    /** A state, its number in the savepoint, and what changes or drops its elements, if anything. */
     record Entry(int id, Kind kind, RowRewriter filter) {}
 
     private final List<StateMetaInfoSnapshot> descriptions = new ArrayList<>();
@@ -39,8 +40,10 @@ public final class Savepoint<K> implements FullSnapshotResources<K> {
         this.groupBytes = groupBytes;
         this.compression = compression;
         for (Table table : tables.all()) {
-            byPrefix.put(ByteBuffer.wrap(table.prefix()), new Entry(descriptions.size(), table.kind(), tables.savepointFilter(table)));
-            descriptions.add(tables.describe(table));
+            SavedState saved = tables.saved(table);
+            byPrefix.put(ByteBuffer.wrap(table.prefix()),
+                    new Entry(descriptions.size(), table.kind(), saved.rewriter()));
+            descriptions.add(saved.description());
         }
         frozen = freeze.get();
     }

@@ -23,7 +23,7 @@ public enum Kind {
                 : this == MAP ? ((MapSerializer<?, ?>) state).getValueSerializer() : state);
     }
 
-    static Kind of(StateMetaInfoSnapshot meta) {
+    public static Kind of(StateMetaInfoSnapshot meta) {
         if (meta.getBackendStateType() == StateMetaInfoSnapshot.BackendStateType.PRIORITY_QUEUE) {
             return TIMERS;
         }

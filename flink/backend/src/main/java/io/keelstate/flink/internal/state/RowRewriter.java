@@ -67,6 +67,13 @@ public final class RowRewriter {
         return transformer == null ? null : new RowRewriter(kind, state, transformer::filterOrTransform);
     }
 
+    /** For a state that is no obstacle as long as it is empty. */
+    static RowRewriter refusing(String reason) {
+        return new RowRewriter(Kind.VALUE, null, element -> {
+            throw new IOException(reason);
+        });
+    }
+
     /** Returns null if nothing is left of the row. */
     public byte[] apply(byte[] value) throws IOException {
         if (kind == Kind.LIST) {

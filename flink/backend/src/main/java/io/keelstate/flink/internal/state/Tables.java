@@ -12,6 +12,7 @@ import java.util.Map;
 import org.apache.flink.api.common.state.StateDescriptor;
 import org.apache.flink.api.common.typeutils.TypeSerializer;
 import org.apache.flink.api.common.typeutils.TypeSerializerSchemaCompatibility;
+import org.apache.flink.api.common.typeutils.TypeSerializerSnapshot;
 import org.apache.flink.api.common.typeutils.base.MapSerializer;
 import org.apache.flink.runtime.state.KeyGroupRange;
 import org.apache.flink.runtime.state.RegisteredKeyValueStateBackendMetaInfo;
@@ -20,6 +21,7 @@ import org.apache.flink.runtime.state.StateSnapshotTransformer.StateSnapshotTran
 import org.apache.flink.runtime.state.metainfo.StateMetaInfoSnapshot;
 import org.apache.flink.runtime.state.ttl.TtlTimeProvider;
 import org.apache.flink.util.StateMigrationException;
+import org.apache.flink.util.function.SupplierWithException;
 
 /** The states of one subtask, and their serializers. The task's thread owns it. */
 public final class Tables {
@@ -31,6 +33,9 @@ public final class Tables {
 
     /** A state and the serializers to use for it, which may be reconfigured copies of the job's. */
     public record Registered<N, V>(Table table, TypeSerializer<N> namespaces, TypeSerializer<V> values) {}
+
+    /** What has written a state in some key groups. Flink's compatibility check changes it, so each use gets a copy. */
+    private record Writer(SupplierWithException<StateMetaInfoSnapshot, IOException> meta, BitSet groups) {}
 
     public Tables(Cache cache, KeyGroupRange range, ClassLoader classLoader, TtlTimeProvider clock) {
         this.cache = cache;
@@ -88,18 +93,25 @@ public final class Tables {
         return schemas;
     }
 
+    /** A state is registered before the job uses it if Flink has replayed a changelog with its restored serializers. */
+    private List<Writer> writersOf(Table table) {
+        return table.registered != null ? List.of(new Writer(table.registered::snapshot, allGroups)) : table.restored
+                .stream().map(schema -> new Writer(() -> schema.read(classLoader), schema.groups())).toList();
+    }
+
     /** Checks the job's serializers against the restored ones, and rewrites the values that need it. */
     public <N, V> Registered<N, V> register(StateDescriptor<?, V> descriptor, TypeSerializer<N> namespaceSerializer,
             StateSnapshotTransformFactory<?> savepointTransform) throws IOException, StateMigrationException {
         Table table = table(descriptor.getName(), Kind.ofType(descriptor.getType().name()));
         TypeSerializer<N> namespaces = namespaceSerializer;
         TypeSerializer<V> values = descriptor.getSerializer();
-        List<Schema> outdated = new ArrayList<>();
-        List<Schema> schemas = table.schemas(allGroups);
-        for (Schema schema : schemas) {
+        List<Writer> outdated = new ArrayList<>();
+        List<Writer> writers = writersOf(table);
+        for (Writer writer : writers) {
             // The first schema may reconfigure the serializers. Key groups that would need another configuration are rewritten.
-            boolean first = schema == schemas.get(0);
-            RegisteredKeyValueStateBackendMetaInfo<N, V> meta = new RegisteredKeyValueStateBackendMetaInfo<>(schema.read(classLoader));
+            boolean first = writer == writers.get(0);
+            RegisteredKeyValueStateBackendMetaInfo<N, V> meta =
+                    new RegisteredKeyValueStateBackendMetaInfo<>(writer.meta.get());
             checkKind(meta, descriptor);
             TypeSerializerSchemaCompatibility<N> namespaceFit = meta.updateNamespaceSerializer(namespaces);
             if (namespaceFit.isIncompatible() || namespaceFit.isCompatibleAfterMigration()) {
@@ -119,11 +131,11 @@ public final class Tables {
                         + table.name() + "\". Restore it with its former parallelism.");
             }
             if (valueFit.isCompatibleAfterMigration() || !valueFit.isCompatibleAsIs() && !meta.getStateSerializer().equals(values)) {
-                outdated.add(schema);
+                outdated.add(writer);
             }
         }
-        for (Schema schema : outdated) {
-            migrate(table, schema, values);
+        for (Writer writer : outdated) {
+            migrate(table, writer, values);
         }
         table.restored.clear();
         table.registered = new RegisteredKeyValueStateBackendMetaInfo<>(descriptor.getType(), table.name(), namespaces, values);
@@ -140,28 +152,31 @@ public final class Tables {
         }
     }
 
-    private void migrate(Table table, Schema schema, TypeSerializer<?> to) throws IOException, StateMigrationException {
-        TypeSerializer<?> from = new RegisteredKeyValueStateBackendMetaInfo<>(schema.read(classLoader)).getStateSerializer();
-        if (table.kind() == Kind.MAP && !readsAsIs(((MapSerializer<?, ?>) to).getKeySerializer(), ((MapSerializer<?, ?>) from).getKeySerializer())) {
+    private void migrate(Table table, Writer writer, TypeSerializer<?> to) throws IOException, StateMigrationException {
+        TypeSerializer<?> from = Schema.valuesOf(writer.meta.get()).restoreSerializer();
+        if (table.kind() == Kind.MAP
+                && !readsAsIs(((MapSerializer<?, ?>) to).getKeySerializer(), Schema.mapKeysOf(writer.meta.get()))) {
             throw new StateMigrationException("The key serializer of map state \"" + table.name()
                     + "\" has changed, and only a map's values can be migrated. Keep the old key type, or rename the state.");
         }
         RowRewriter rewriter = RowRewriter.migrating(table.kind(), from, to, clock);
-        for (int group : schema.groups().stream().toArray()) {
+        for (int group : writer.groups.stream().toArray()) {
             rewriter.rewrite(cache, table, group);
         }
     }
 
     @SuppressWarnings("unchecked")
-    private static <T> boolean readsAsIs(TypeSerializer<T> reader, TypeSerializer<?> writer) {
-        return reader.snapshotConfiguration().resolveSchemaCompatibility(((TypeSerializer<T>) writer).snapshotConfiguration()).isCompatibleAsIs();
+    private static <T> boolean readsAsIs(TypeSerializer<T> reader, TypeSerializerSnapshot<?> writer) {
+        return reader.snapshotConfiguration().resolveSchemaCompatibility((TypeSerializerSnapshot<T>) writer)
+                .isCompatibleAsIs();
     }
 
     public <T> Registered<Void, T> registerTimers(String name, TypeSerializer<T> serializer) throws IOException, StateMigrationException {
         Table table = table(name, Kind.TIMERS);
         TypeSerializer<T> timers = serializer;
-        for (Schema schema : table.schemas(allGroups)) {
-            RegisteredPriorityQueueStateBackendMetaInfo<T> meta = new RegisteredPriorityQueueStateBackendMetaInfo<>(schema.read(classLoader));
+        for (Writer writer : writersOf(table)) {
+            RegisteredPriorityQueueStateBackendMetaInfo<T> meta =
+                    new RegisteredPriorityQueueStateBackendMetaInfo<>(writer.meta.get());
             TypeSerializerSchemaCompatibility<T> fit = meta.updateElementSerializer(timers);
             if (fit.isIncompatible() || fit.isCompatibleAfterMigration()) {
                 throw new StateMigrationException("The new priority queue serializer of \"" + name
@@ -174,34 +189,13 @@ public final class Tables {
         return new Registered<>(table, null, timers);
     }
 
-    /** The one description that a savepoint has of a state. */
-    public StateMetaInfoSnapshot describe(Table table) throws IOException {
-        if (table.registered != null) {
-            return table.registered.snapshot();
-        }
-        StateMetaInfoSnapshot first = table.restored.get(0).read(classLoader);
-        for (Schema other : table.restored.subList(1, table.restored.size())) {
-            if (!readsAsIs(valuesOf(first), valuesOf(other.read(classLoader)))) {
-                throw new IOException("State \"" + table.name() + "\" was written with different serializers in the subtasks of the restored "
-                        + "checkpoint, and a savepoint can name only one. Let the job use the state, which migrates it.");
-            }
-        }
-        return first;
-    }
-
-    private static TypeSerializer<?> valuesOf(StateMetaInfoSnapshot meta) {
-        return meta.getTypeSerializerSnapshot(StateMetaInfoSnapshot.CommonSerializerKeys.VALUE_SERIALIZER).restoreSerializer();
+    public SavedState saved(Table table) throws IOException {
+        return SavedState.of(table, classLoader, clock);
     }
 
     @SuppressWarnings("unchecked")
     public <N> TypeSerializer<N> namespaceSerializer(Table table) throws IOException {
         return table.registered instanceof RegisteredKeyValueStateBackendMetaInfo<?, ?> meta ? (TypeSerializer<N>) meta.getNamespaceSerializer()
                 : new RegisteredKeyValueStateBackendMetaInfo<N, Object>(table.restored.get(0).read(classLoader)).getNamespaceSerializer();
-    }
-
-    /** What the state's TTL removes from a savepoint, with serializers of its own. Null if nothing. */
-    public RowRewriter savepointFilter(Table table) {
-        return table.registered instanceof RegisteredKeyValueStateBackendMetaInfo<?, ?> meta
-                ? RowRewriter.transforming(table.kind(), meta.getStateSerializer().duplicate(), table.savepointTransform) : null;
     }
 }
