@@ -188,13 +188,15 @@ public final class KeyedStore<K> implements AutoCloseable {
         return snapshots;
     }
 
+    /** @param replaying the descriptor is that of a changelog, and the job's own may have another TTL or none */
     public <N, V> Tables.Registered<N, V> register(StateDescriptor<?, V> descriptor, TypeSerializer<N> namespaces,
-            StateSnapshotTransformFactory<?> savepointTransform) throws IOException, StateMigrationException {
+            StateSnapshotTransformFactory<?> savepointTransform, boolean replaying)
+            throws IOException, StateMigrationException {
         descriptor.initializeSerializerUnlessSet(task.getEnv().getExecutionConfig());
         Tables.Registered<N, V> state = tables.register(descriptor, namespaces, savepointTransform);
         StateTtlConfig ttl = descriptor.getTtlConfig();
         // That strategy is on unless the job has switched off cleanup in the background.
-        if (ttl.isEnabled() && ttl.getCleanupStrategies().inRocksdbCompactFilter()) {
+        if (!replaying && ttl.isEnabled() && ttl.getCleanupStrategies().inRocksdbCompactFilter()) {
             ttlThread = ttlThread != null ? ttlThread : newThread("TTL");
             new TtlSweeper(cache, state, task.getKeyGroupRange(), ttl, task.getTtlTimeProvider(), settings.ttlSweepInterval(), ttlThread).start();
         }

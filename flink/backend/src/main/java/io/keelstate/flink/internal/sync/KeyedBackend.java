@@ -75,10 +75,18 @@ public final class KeyedBackend<K> extends AbstractKeyedStateBackend<K> {
     }
 
     @Override
-    @SuppressWarnings({"unchecked", "rawtypes"})
     public <N, V, E, S extends State, I extends S> I createOrUpdateInternalState(TypeSerializer<N> namespaces,
             StateDescriptor<S, V> descriptor, StateSnapshotTransformFactory<E> savepointTransform) throws Exception {
-        Tables.Registered state = store.register(descriptor, namespaces, savepointTransform);
+        return createOrUpdateInternalState(namespaces, descriptor, savepointTransform, false);
+    }
+
+    /** Flink sets the flag while it replays the changelog of a checkpoint. The job registers the state again later. */
+    @Override
+    @SuppressWarnings({"unchecked", "rawtypes"})
+    public <N, V, E, S extends State, I extends S> I createOrUpdateInternalState(TypeSerializer<N> namespaces,
+            StateDescriptor<S, V> descriptor, StateSnapshotTransformFactory<E> savepointTransform, boolean replaying)
+            throws Exception {
+        Tables.Registered state = store.register(descriptor, namespaces, savepointTransform, replaying);
         KeyedState<K, ?, ?> created = switch (descriptor.getType()) {
             case VALUE -> new KeyedValue<>(this, state, descriptor.getDefaultValue());
             case LIST -> new KeyedList<>(this, state);
@@ -95,6 +103,12 @@ public final class KeyedBackend<K> extends AbstractKeyedStateBackend<K> {
     public <T extends HeapPriorityQueueElement & PriorityComparable<? super T> & Keyed<?>> KeyGroupedInternalPriorityQueue<T> create(
             String name, TypeSerializer<T> serializer) {
         return store.timers(name, serializer);
+    }
+
+    @Override
+    public <T extends HeapPriorityQueueElement & PriorityComparable<? super T> & Keyed<?>>
+            KeyGroupedInternalPriorityQueue<T> create(String name, TypeSerializer<T> serializer, boolean replaying) {
+        return create(name, serializer);
     }
 
     @Override
