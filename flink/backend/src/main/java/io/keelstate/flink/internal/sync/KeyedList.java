@@ -54,10 +54,13 @@ final class KeyedList<K, N, E> extends KeyedState<K, N, List<E>> implements Inte
         cache.run(Op.clear(group(), cell()));
     }
 
+    /** As on RocksDB, the last source becomes the current namespace. */
     @Override
     public void mergeNamespaces(N target, Collection<N> sources) {
-        if (sources != null) {
-            cache.run(Op.mergeLists(group(), cell(target), sources.stream().filter(Objects::nonNull).map(this::cell).toList()));
+        if (sources != null && !sources.isEmpty()) {
+            List<N> named = sources.stream().filter(Objects::nonNull).toList();
+            cache.run(Op.mergeLists(group(), cell(target), named.stream().map(this::cell).toList()));
+            setCurrentNamespace(named.isEmpty() ? target : named.get(named.size() - 1));
         }
     }
 

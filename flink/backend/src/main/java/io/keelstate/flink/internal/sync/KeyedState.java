@@ -28,20 +28,24 @@ public abstract class KeyedState<K, N, V> implements InternalKvState<K, N, V> {
         table = state.table();
     }
 
-    /** Every read and write of the task calls this or {@link #cell()} first. */
-    final int group() {
+    /** With State V2, the record's earlier calls may still be queued. Every read and write of the task comes here. */
+    final void catchUp() {
         backend.beforeAccess.run();
+    }
+
+    final int group() {
+        catchUp();
         return backend.cells.group();
     }
 
     final byte[] cell() {
-        backend.beforeAccess.run();
+        catchUp();
         return cell(namespace);
     }
 
     /** For a key that an iterator has kept. */
     final <T> T run(Op<T> op) {
-        backend.beforeAccess.run();
+        catchUp();
         return cache.run(op);
     }
 

@@ -38,17 +38,24 @@ abstract class SingleValue<K, N, V> extends KeyedState<K, N, V> {
         write(cell(), null);
     }
 
-    /** Merges the sources from left to right, then the target's own value, as Flink's RocksDB backend does. */
+    /**
+     * Merges the sources from left to right, then the target's own value. The order, and which namespace is current
+     * afterwards, are those of Flink's RocksDB backend.
+     */
     final void merge(N target, Collection<N> sources, ReduceFunction<V> merger) throws Exception {
         if (sources == null) {
             return;
         }
+        catchUp();
         V merged = null;
         for (N source : sources) {
-            byte[] cell = source == null ? null : cell(source);
-            V value = cell == null ? null : read(cell);
+            if (source == null) {
+                continue;
+            }
+            setCurrentNamespace(source);
+            V value = getInternal();
             if (value != null) {
-                write(cell, null);
+                clear();
                 merged = merged == null ? value : merger.reduce(merged, value);
             }
         }
