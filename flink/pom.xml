@@ -20,6 +20,8 @@
         <maven.compiler.release>17</maven.compiler.release>
         <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
         <flink.version>2.2.0</flink.version>
+        <!-- Flink's SQL suites start their queries through this small module. That of 2.1 fits the planner of 2.2. -->
+        <scala-bridge.version>2.1.0</scala-bridge.version>
         <slf4j.version>1.7.36</slf4j.version>
     </properties>
 
@@ -117,4 +119,21 @@
             </plugin>
         </plugins>
     </build>
+
+    <profiles>
+        <profile>
+            <!-- Its downloads are large, so make test leaves it out. -->
+            <id>conformance</id>
+            <modules>
+                <module>conformance</module>
+            </modules>
+        </profile>
+        <profile>
+            <id>flink-2.3</id>
+            <properties>
+                <flink.version>2.3.0</flink.version>
+                <scala-bridge.version>2.3.0</scala-bridge.version>
+            </properties>
+        </profile>
+    </profiles>
 </project>
