@@ -28,6 +28,13 @@ SEED ?=
 # Extra arguments of the scripts behind demo, up, down, status and bench, and of
 # `keelstate-jepsen run` behind jepsen and soak.
 ARGS ?=
+# The release of Flink that the Flink targets run: 2.2 or 2.3. Only the command line sets
+# it, because the environment may have a FLINK of its own.
+FLINK := 2.2
+export FLINK_RELEASE := $(FLINK)
+$(if $(filter 2.2 2.3,$(FLINK)),,$(error FLINK must be 2.2 or 2.3, not $(FLINK)))
+# What `make flink-conformance` runs: all, a part such as 2/4, or suites such as sql.JoinITCase.
+SUITES ?= all
 
 PROTOC_GEN_GO := google.golang.org/protobuf/cmd/protoc-gen-go@v1.36.12
 PROTOC_GEN_GO_GRPC := google.golang.org/grpc/cmd/protoc-gen-go-grpc@v1.6.0
@@ -77,7 +84,7 @@ jepsen_run = bin/keelstate-jepsen run $(if $(SEED),--seed $(SEED)) --revision "$
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-16s %s\n", $$1, $$2}' $(firstword $(MAKEFILE_LIST))
-	@echo "Variables: ROCKSDB=auto|debian|release JOBS= FUZZTIME= PKG= RUN= COUNT= ARGS="
+	@echo "Variables: ROCKSDB=auto|debian|release JOBS= FUZZTIME= PKG= RUN= COUNT= ARGS= FLINK=2.2|2.3"
 
 deps: ## install what the build needs and the machine lacks
 	@build/deps.sh
@@ -251,7 +258,7 @@ python-linters: python-deps
 python: python-deps ## test the Python client against real nodes
 	$(GO) test ./tests/crashtest -run Python -count=1
 
-.PHONY: java-tools flink-tools java flink-jar flink-demo flink-test bench-flink
+.PHONY: java-tools flink-tools java flink-jar flink-demo flink-test flink-conformance bench-flink
 test: java-tools
 tools: flink-tools
 java-tools:
@@ -269,7 +276,14 @@ flink-test: deps flink-tools flink-jar ## the backend in real Flink processes, w
 
 flink-jar: java-tools ## build the Flink state backend, flink/backend/target/keelstate-flink-2.2.jar
 	@echo "building flink/backend/target/keelstate-flink-2.2.jar"
-	@mvn --batch-mode --quiet -f flink/pom.xml --projects backend,flights --also-make -DskipTests package
+	@FLINK_RELEASE=2.2 mvn --batch-mode --quiet -f flink/pom.xml --projects backend,flights --also-make \
+	  -DskipTests package
+
+flink-conformance: node keelctl java-tools ## Flink's own SQL suites against a real node: SUITES=all|2/4|NAME
+	@echo "running Flink's SQL suites; flink/conformance/target/conformance.tsv shows each case as its suite ends"
+	@KEELSTATE_BINARIES=$(CURDIR)/bin mvn --batch-mode --quiet -f flink/pom.xml -Pconformance --projects conformance \
+	  --also-make -Dtest=SqlSuitesTest -Dsurefire.failIfNoSpecifiedTests=false -Dsuites=$(SUITES) test
+	@cat flink/conformance/target/conformance.txt
 
 bench-flink: node keelctl java-tools ## Flink jobs on Keelstate, RocksDB and ForSt (docs/benchmarks.md)
 	@mvn --batch-mode --quiet -f flink/pom.xml --projects bench --also-make -Pclasspath -DskipTests package

@@ -129,7 +129,14 @@
             </modules>
         </profile>
         <profile>
+            <!-- The Makefile sets the variable from FLINK. -->
             <id>flink-2.3</id>
+            <activation>
+                <property>
+                    <name>env.FLINK_RELEASE</name>
+                    <value>2.3</value>
+                </property>
+            </activation>
             <properties>
                 <flink.version>2.3.0</flink.version>
                 <scala-bridge.version>2.3.0</scala-bridge.version>

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # A Flink cluster on loopback with the Keelstate backend, for the demo and the tests.
 # Run `make flink-jar flink-tools` first. Each process stays in the foreground.
+# FLINK_RELEASE=2.3 selects that release of Flink; `make FLINK=2.3` sets it.
 #
 #   flink.sh HOME init REST_PORT RPC_PORT ['KEY: VALUE'...]   writes HOME/lib and HOME/conf
 #   flink.sh HOME zookeeper PORT                              for a JobManager's high availability
@@ -14,15 +15,17 @@ command=${2:-}
 shift 2 || true
 
 backend_jar=$root/flink/backend/target/keelstate-flink-2.2.jar
+distribution=$root/.deps/flink
+[ "${FLINK_RELEASE:-}" != 2.3 ] || distribution+=-2.3
 flights_jar=$root/flink/flights/target/flights.jar
 
 init() {
     local file
-    for file in "$root/.deps/flink/lib" "$backend_jar" "$flights_jar"; do
+    for file in "$distribution/lib" "$backend_jar" "$flights_jar"; do
         [ -e "$file" ] || { echo "flink.sh: $file is missing; run make flink-jar flink-tools" >&2; exit 1; }
     done
     mkdir -p "$home"/{lib,conf,tmp,input,output}
-    ln -s "$root"/.deps/flink/lib/*.jar "$home/lib/"
+    ln -s "$distribution"/lib/*.jar "$home/lib/"
     cp "$backend_jar" "$home/lib/"
     cat >"$home/conf/config.yaml" <<EOF
 state.backend.type: keelstate

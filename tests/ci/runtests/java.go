@@ -21,8 +21,8 @@ func runJava(ctx context.Context, r *runner) tally {
 }
 
 func runSlowJava(ctx context.Context, r *runner) tally {
-	t := r.check(ctx, "java-slow", "checkstyle", maven("--fail-at-end", "checkstyle:check")...)
-	t.add(r.javaTest(ctx, "java-slow", "-Dgroups=slow", "package"))
+	t := r.check(ctx, "java-slow", "checkstyle", maven("-Pconformance", "--fail-at-end", "checkstyle:check")...)
+	t.add(r.javaTest(ctx, "java-slow", "-Pconformance", "-Dgroups=slow", "package"))
 	return t
 }
 

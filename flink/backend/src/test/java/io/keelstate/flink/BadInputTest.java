@@ -78,13 +78,13 @@ class BadInputTest {
     }
 
     @Test
-    void onlyFlink22IsAccepted() {
-        for (String version : List.of("1.20.1", "2.1.0", "2.20.0", "2.3-SNAPSHOT")) {
+    void onlyTestedReleasesOfFlinkAreAccepted() {
+        for (String version : List.of("1.20.1", "2.1.0", "2.20.0", "2.4-SNAPSHOT")) {
             assertThatThrownBy(() -> KeelstateStateBackendFactory.checkFlinkVersion(version))
-                    .hasMessageContainingAll("for Flink 2.2", "this is Flink " + version, "state.backend.type");
+                    .hasMessageContainingAll("for Flink 2.2 and 2.3", "this is Flink " + version, "state.backend.type");
         }
-        assertThatCode(() -> List.of("2.2.0", "2.2.11", "2.2-SNAPSHOT").forEach(KeelstateStateBackendFactory::checkFlinkVersion))
-                .doesNotThrowAnyException();
+        assertThatCode(() -> List.of("2.2.0", "2.2.11", "2.2-SNAPSHOT", "2.3.0")
+                .forEach(KeelstateStateBackendFactory::checkFlinkVersion)).doesNotThrowAnyException();
     }
 
     @Test
