@@ -11,19 +11,25 @@ import java.util.List;
 import java.util.Locale;
 import java.util.Map;
 import java.util.stream.Collectors;
+import javax.annotation.Nullable;
 import org.apache.flink.util.FileUtils;
 
 /** make bench-flink: runs the trials of each part in turns, round after round, and prints the medians. See docs/benchmarks.md. */
 public final class Bench {
-    private static final List<String> PARTS = List.of("scale", "nexmark", "large", "disk");
+    private static final List<String> PARTS = List.of("scale", "nexmark", "large", "sql", "disk");
     private static final List<String> BACKENDS = List.of("keelstate", "rocksdb", "forst");
     private static final List<String> QUERIES = List.of("q4", "q5", "q9", "q11");
+    /** Stands for Keelstate with the backend's classes of another version. */
+    private static final String BEFORE = "before";
 
     /** What each round reported, by "kind backend variant name". */
     private final Map<String, List<String>> results = new HashMap<>();
     private final List<String> properties = new ArrayList<>();
     private int rounds = 3;
     private List<String> sizes = List.of("256", "1000");
+    private List<String> backends = BACKENDS;
+    @Nullable
+    private String before;
 
     private Bench() {}
 
@@ -37,18 +43,23 @@ public final class Bench {
                 bench.rounds = Integer.parseInt(arg.substring("--rounds=".length()));
             } else if (arg.matches("--disk-state=[1-9]\\d{0,5}")) {
                 bench.sizes = List.of(arg.substring("--disk-state=".length()));
+            } else if (arg.startsWith("--before=") && Files.exists(Path.of(arg.substring("--before=".length())))) {
+                bench.before = arg.substring("--before=".length());
+                bench.backends = List.of("keelstate", BEFORE, "rocksdb");
             } else if (arg.startsWith("-D")) {
                 bench.properties.add(arg);
             } else {
                 System.err.println("Unknown argument " + arg + ". Use any of " + PARTS
-                        + ", --rounds=N, --disk-state=MIB, -Devents=N, -Dseconds=N, -Doverwrites=N and -Dflink.KEY=VALUE.");
+                        + ", --rounds=N, --disk-state=MIB, --before=JAR,"
+                        + " -Devents=N, -Dseconds=N, -Doverwrites=N and -Dflink.KEY=VALUE.");
                 System.exit(2);
             }
         }
         for (String part : parts.isEmpty() ? PARTS : parts) {
             switch (part) {
                 case "scale" -> bench.scale();
-                case "nexmark" -> bench.nexmark();
+                case "nexmark" -> bench.queries("nexmark", "Nexmark", QUERIES);
+                case "sql" -> bench.queries("sql", "Async SQL at ten times the cache", List.of("join", "aggregation"));
                 case "large" -> bench.large();
                 default -> bench.disk();
             }
@@ -67,23 +78,29 @@ public final class Bench {
         }
     }
 
-    private void nexmark() throws IOException, InterruptedException {
-        run(trials("nexmark", BACKENDS, QUERIES));
-        heading("Nexmark, in events/s", "query", "Keelstate", "RocksDB", "ForSt", "against RocksDB", "result of all");
-        for (String query : QUERIES) {
-            List<String> outcomes = BACKENDS.stream().flatMap(b -> results.get("nexmark " + b + " " + query + " result").stream())
+    private void queries(String kind, String title, List<String> queries) throws IOException, InterruptedException {
+        run(trials(kind, backends, queries));
+        heading(title + ", in events/s", "query", "backend", "median", "lowest", "highest", "against RocksDB",
+                "result");
+        for (String query : queries) {
+            List<String> outcomes = backends.stream()
+                    .flatMap(backend -> results.get(kind + " " + backend + " " + query + " result").stream())
                     .distinct().toList();
             if (outcomes.size() != 1) {
                 throw new IllegalStateException("The backends give different results for " + query + ": " + outcomes);
             }
-            double[] rates = BACKENDS.stream().mapToDouble(backend -> median("nexmark " + backend + " " + query + " rate")).toArray();
-            row(query, rates[0], rates[1], rates[2], rates[0] / rates[1], outcomes.get(0));
+            for (String backend : backends) {
+                String rate = kind + " " + backend + " " + query + " rate";
+                row(query, backend, median(rate), sorted(rate)[0], sorted(rate)[rounds - 1],
+                        median(rate) / median(kind + " rocksdb " + query + " rate"), outcomes.get(0));
+            }
         }
     }
 
     private void large() throws IOException, InterruptedException {
-        List<String> trials = List.of("large keelstate v2", "large forst v2", "large rocksdb v1", "large keelstate v1",
-                "large keelstate v2-one-node");
+        List<String> trials = before != null ? List.of("large keelstate v2", "large " + BEFORE + " v2")
+                : List.of("large keelstate v2", "large forst v2", "large rocksdb v1", "large keelstate v1",
+                        "large keelstate v2-one-node");
         run(trials);
         heading("640 MiB of state with 64 MiB of managed memory", "backend and API", "records/s", "against the first",
                 "Flink's CPU per record, microseconds", "cache, MiB", "heap, MiB");
@@ -122,10 +139,11 @@ public final class Bench {
     private List<String> fork(String trial) throws IOException, InterruptedException {
         Path dir = Files.createTempDirectory("keelstate-flink-bench");
         List<String> command = new ArrayList<>(List.of(Path.of(System.getProperty("java.home"), "bin", "java").toString(), "-Xms3g", "-Xmx3g",
-                "--add-opens=java.base/java.util=ALL-UNNAMED", "-Djava.io.tmpdir=" + dir, "-cp", System.getProperty("java.class.path")));
+                "--add-opens=java.base/java.util=ALL-UNNAMED", "-Djava.io.tmpdir=" + dir, "-cp",
+                (trial.contains(BEFORE) ? before + File.pathSeparator : "") + System.getProperty("java.class.path")));
         command.addAll(properties);
         command.add(Trial.class.getName());
-        command.addAll(List.of(trial.split(" ")));
+        command.addAll(List.of(trial.replace(BEFORE, "keelstate").split(" ")));
         Process process = new ProcessBuilder(command).redirectError(ProcessBuilder.Redirect.INHERIT).start();
         try {
             // It does not wait for the exit, which can hang in ForSt's native library.
@@ -144,8 +162,12 @@ public final class Bench {
         }
     }
 
+    private double[] sorted(String key) {
+        return results.get(key).stream().mapToDouble(Double::parseDouble).sorted().toArray();
+    }
+
     private double median(String key) {
-        double[] values = results.get(key).stream().mapToDouble(Double::parseDouble).sorted().toArray();
+        double[] values = sorted(key);
         return (values[(values.length - 1) / 2] + values[values.length / 2]) / 2;
     }
 

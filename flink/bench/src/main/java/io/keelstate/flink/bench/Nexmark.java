@@ -89,7 +89,7 @@ final class Nexmark {
                 TimestampData.fromEpochMillis(time), TimestampData.fromEpochMillis(time + 1 + random.nextInt(330)), StringData.fromBytes(note));
     }
 
-    private static int digest(Row row) {
+    static int digest(Row row) {
         long hash = 0;
         for (int i = 0; i < row.getArity(); i++) {
             hash = (hash + row.getField(i).hashCode()) * 0x9E3779B97F4A7C15L;

@@ -18,6 +18,7 @@ public final class Trial implements AutoCloseable {
     private static final int SHARDS = 4;
     private static final int RETAINED = 3;
     private static final long NEXMARK_EVENTS = Long.getLong("events", 2_000_000);
+    private static final long SQL_EVENTS = Long.getLong("events", 150_000);
     private static final int OVERWRITES = Integer.getInteger("overwrites", 12);
     private static final int SECONDS = Integer.getInteger("seconds", 30);
 
@@ -38,6 +39,7 @@ public final class Trial implements AutoCloseable {
             switch (args[0]) {
                 case "scale" -> trial.scale(Long.parseLong(args[2]) * MIB);
                 case "nexmark" -> trial.nexmark(args[2]);
+                case "sql" -> trial.sql(args[2]);
                 case "large" -> trial.large(args[2].startsWith("v2"));
                 case "disk" -> trial.disk(Long.parseLong(args[2]) * MIB);
                 default -> throw new IllegalArgumentException("no trial " + args[0]);
@@ -119,7 +121,18 @@ public final class Trial implements AutoCloseable {
 
     private void nexmark(String query) throws Exception {
         Rig rig = new Rig(backend, endpoints, 1, 1024, dir);
-        Nexmark.Result result = Nexmark.run(rig, query, NEXMARK_EVENTS, false);
+        report(Nexmark.run(rig, query, NEXMARK_EVENTS, false));
+    }
+
+    /** A query with async state of ten times the managed memory. */
+    private void sql(String query) throws Exception {
+        long cacheMib = 16;
+        System.setProperty("flink.taskmanager.memory.segment-size", "4kb"); // few untimed events wait in buffers
+        Rig rig = new Rig(backend, endpoints, 1, cacheMib, dir);
+        report(LargeSql.run(rig, query, 10 * cacheMib * MIB / LargeSql.VALUE_BYTES, SQL_EVENTS));
+    }
+
+    private static void report(Nexmark.Result result) {
         report("rate", result.eventsPerSecond());
         report("result", result.rows() + " rows, digest " + Long.toHexString(result.digest()));
     }
