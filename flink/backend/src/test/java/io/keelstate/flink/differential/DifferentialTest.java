@@ -77,14 +77,14 @@ class DifferentialTest {
                 // RocksDB's State V2 has none.
                 case 4 -> side.advanceTtlTime(stateV2 ? 0 : random.nextInt(States.TTL_MS));
                 case 5, 6, 7 -> side.runMail();
-                default -> side.process(key(random.nextInt(10)), random.nextLong());
+                default -> side.process(key(random.nextInt(40)), random.nextLong());
             }
         }
         side.drain();
     }
 
     private static String key(int number) {
-        return number == 0 ? "long".repeat(10_000) : "key " + number;
+        return number == 0 ? "long".repeat(10_000) : "key " + number % 10;
     }
 
     private static void assertSameLogs(Map<String, List<String>> expected, Map<String, List<String>> actual, int run) {
