@@ -181,7 +181,7 @@ rescale: ## 3, 5, 4 and 3 real nodes with splits, merges, moves and kills, check
 	@build/deps.sh rocksdb-tools
 	$(GO) test ./tests/crashtest -run TestCrashWhileRescaling -count=1 -timeout 30m -v -long
 
-mixed: deps ## all features at once on both engines, under rescaling, rollbacks and faults, for 30 minutes
+mixed: deps ## most features at once (no branched state or quotas) under rescaling and faults, for 30 minutes
 	$(GO) test ./tests/crashtest -run TestCrashMixed -count=1 -timeout 1h -v -long
 
 compat test-long: flink-tools flink-jar
