@@ -17,6 +17,7 @@ const (
 	// changesPerPage is the most that a shard gives; its bytes usually end a page first.
 	changesPerPage = 10_000
 	// busyFeedGap lets changes gather while they come faster than pages. A page costs a shard more than a write.
+	// A longer gap delays every change, and speeds up only single writes, not batches.
 	busyFeedGap = 4 * time.Millisecond
 )
 
