@@ -20,10 +20,15 @@ import (
 
 // This file runs the programs of flink/compat with the backend's jar of one release, and knows what they must answer.
 
-const (
-	currentJar     = "../../flink/backend/target/keelstate-flink-2.2.jar"
-	flinkLibraries = "../../.deps/flink/lib/*"
-)
+const currentJar = "../../flink/backend/target/keelstate-flink-2.2.jar"
+
+// flinkLibraries are those of the release that make's FLINK selects. Flink 2.2 wrote the recorded snapshots.
+var flinkLibraries = func() string {
+	if os.Getenv("FLINK_RELEASE") == "2.3" {
+		return "../../.deps/flink-2.3/lib/*"
+	}
+	return "../../.deps/flink/lib/*"
+}()
 
 // compileFlinkPrograms compiles against Flink alone, as users do with their jobs.
 var compileFlinkPrograms = sync.OnceValue(func() error {

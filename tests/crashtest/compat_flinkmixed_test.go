@@ -5,6 +5,7 @@ package crashtest
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/keelstate/keelstate/tests/compat"
@@ -123,5 +124,25 @@ func TestFlinkCompatNewJarWithOldNode(t *testing.T) {
 				job.finish(4)
 			}
 		}
+	})
+}
+
+// The released jar would take the stubs of long keys for rows.
+func TestFlinkCompatOldJarRefusesLongKeys(t *testing.T) {
+	compat.EachWithJava(t, func(t *testing.T, b compat.Baseline) {
+		const longKeys = "compat.key-padding=40000"
+		o := nodeForFlink(t, built(b))
+		j := newFlinkJob(o, currentJar)
+		j.start("", 2, longKeys)
+		j.write(1, 2)
+		checkpoint := j.checkpoint()
+		j.do("cancel")
+
+		err := newFlinkJob(o, builtJar(b)).tryStart(checkpoint, 2, longKeys)
+		if err == nil || !strings.Contains(err.Error(), "has version 2 of Keelstate's format") {
+			t.Errorf("the old jar answered: %v", err)
+		}
+		j.start(checkpoint, 3, longKeys)
+		j.finish(2)
 	})
 }
