@@ -27,7 +27,8 @@ import org.junit.jupiter.params.provider.MethodSource;
 @Tag("slow")
 class SqlResultsTest {
     private static final Map<String, String> QUERIES = Map.of(
-            "join with a unique key", "SELECT a.id, b.id, a.n, b.total FROM a JOIN "
+            "join with a unique key",
+            "SELECT a.id, b.id, a.n, b.total FROM (SELECT * FROM slow WHERE n > 0) a JOIN "
                     + "(SELECT id, SUM(n) AS total FROM b GROUP BY id) b ON a.id = b.id",
             "full join of updates",
             "SELECT * FROM (SELECT MOD(n, 70) AS k, MAX(id) AS id FROM a GROUP BY MOD(n, 70)) a "
@@ -41,7 +42,7 @@ class SqlResultsTest {
             "top two", "SELECT id, n, r FROM (SELECT *, ROW_NUMBER() OVER (PARTITION BY id ORDER BY n DESC) AS r "
                     + "FROM a) WHERE r <= 2",
             "hopping windows", "SELECT id, window_start, SUM(n) FROM TABLE(HOP(TABLE a, DESCRIPTOR(ts), "
-                    + "INTERVAL '100' SECOND, INTERVAL '200' SECOND)) GROUP BY id, window_start, window_end");
+                    + "INTERVAL '0.1' SECOND, INTERVAL '0.2' SECOND)) GROUP BY id, window_start, window_end");
 
     @RegisterExtension
     static final MiniClusterExtension FLINK = new MiniClusterExtension();
@@ -57,21 +58,23 @@ class SqlResultsTest {
         Map<String, Integer> expected = rowsOn(Backend.ROCKSDB, QUERIES.get(name), async);
         assertThat(expected).isNotEmpty();
         assertThat(rowsOn(Backend.CACHE_4_KB, QUERIES.get(name), async)).isEqualTo(expected);
+        assertThat(rowsOn(Backend.CACHE_16_MB, QUERIES.get(name), async)).isEqualTo(expected);
     }
 
-    /** The table that the query's changes add up to. */
+    /** The table that the query's changes add up to. Watermarks are rare, since each waits for all records. */
     @SuppressWarnings("try")
     private static Map<String, Integer> rowsOn(Backend backend, String query, boolean async) throws Exception {
         Substitute.use(backend, backend);
         Substitute.takeUsed();
         TableEnvironment tables = TableEnvironment.create(new Configuration().set(CoreOptions.DEFAULT_PARALLELISM, 1)
                 .set(ExecutionConfigOptions.TABLE_EXEC_ASYNC_STATE_ENABLED, async));
-        for (String table : List.of("a", "b")) {
+        for (String table : List.of("a", "b", "slow")) { // the rows of slow above 0 arrive after those of b
             tables.executeSql("""
-                    CREATE TABLE %s (n BIGINT, id AS MOD(n * 7, 100), ts AS TO_TIMESTAMP_LTZ(n, 0),
+                    CREATE TABLE %s (n BIGINT, id AS MOD(n * 7, 100), ts AS TO_TIMESTAMP_LTZ(n, 3),
                         text AS REPEAT('x', IF(MOD(n, 50) = 3, 40000, 1)) || CAST(n AS STRING), WATERMARK FOR ts AS ts)
-                    WITH ('connector' = 'datagen', 'fields.n.kind' = 'sequence', 'fields.n.start' = '1',
-                        'fields.n.end' = '%d')""".formatted(table, table.equals("a") ? 350 : 120));
+                    WITH ('connector' = 'datagen', 'fields.n.kind' = 'sequence', 'fields.n.start' = '%d',
+                        'fields.n.end' = '%d')""".formatted(table, table.equals("slow") ? -20_000 : 1,
+                    table.equals("b") ? 120 : 350));
         }
         Map<String, Integer> rows = new TreeMap<>();
         try (CloseableIterator<Row> changes = tables.executeSql(query).collect()) {
