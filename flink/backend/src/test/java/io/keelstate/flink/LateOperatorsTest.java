@@ -34,7 +34,7 @@ import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
-import org.junit.jupiter.params.provider.CsvSource;
+import org.junit.jupiter.params.provider.ValueSource;
 import org.junit.jupiter.params.shadow.com.univocity.parsers.common.Context;
 
 /** Flink's DataStream operators that get late answers give RocksDB's results while their reads miss. */
@@ -68,21 +68,30 @@ class LateOperatorsTest {
         }
     }
 
+    private static void noteIfLate() {
+        if (StackWalker.getInstance().walk(stack -> stack.anyMatch(frame -> frame.getMethodName().equals("loaded")))) {
+            LATE.incrementAndGet();
+        }
+    }
+
+    private static long mix(long a, long b) {
+        noteIfLate();
+        return 31 * a + b;
+    }
+
     /** Reads two states without chaining, writes the answers into a record, and changes both. */
     private static void enrich(RuntimeContext context, Order order, ThrowingConsumer<String, Exception> out) {
         ValueState<Long> last = context.getState(new ValueStateDescriptor<>("last", Types.LONG));
         ReducingState<Long> sum = context.getReducingState(new ReducingStateDescriptor<>("sum", Long::sum, Types.LONG));
-        AtomicInteger returned = new AtomicInteger();
         last.asyncValue().thenAccept(found -> order.first = found);
         sum.asyncAdd(order.number);
         sum.asyncAdd(1L);
         sum.asyncGet().thenAccept(found -> {
-            LATE.addAndGet(returned.get());
+            noteIfLate();
             order.second = found;
             last.asyncUpdate(order.number);
             out.accept(order.toString());
         });
-        returned.set(1);
     }
 
     private static Order order(long number) {
@@ -144,6 +153,7 @@ class LateOperatorsTest {
 
         @Override
         public void processElement(Long left, Long right, Context context, Collector<String> out) {
+            noteIfLate();
             out.collect(left + " " + right + " " + context.getLeftTimestamp() + " " + context.getRightTimestamp());
         }
     }
@@ -158,7 +168,7 @@ class LateOperatorsTest {
                     .keyBy(order -> order.number % KEYS, Types.LONG).enableAsyncState().process(new Process());
             case "coProcess" -> keyed(in, 0).connect(keyed(in, KEYS)).process(new CoProcess());
             case "flatMap" -> keyed(in, 0).flatMap(new FlatMap());
-            case "reduce" -> keyed(in, 0).reduce((a, b) -> 31 * a + b).map(String::valueOf).returns(Types.STRING);
+            case "reduce" -> keyed(in, 0).reduce(LateOperatorsTest::mix).map(String::valueOf).returns(Types.STRING);
             default -> keyed(in, 0).intervalJoin(keyed(in, 0)).between(Duration.ofMillis(-400), Duration.ofMillis(200))
                     .enableAsyncState().process(new Pairs());
         };
@@ -173,15 +183,15 @@ class LateOperatorsTest {
     }
 
     @ParameterizedTest
-    @CsvSource({"process,true", "coProcess,true", "flatMap,true", "reduce,false", "intervalJoin,false"})
-    void resultsAreThoseOfRocksDb(String operator, boolean hasCallbacks) throws Exception {
+    @ValueSource(strings = {"process", "coProcess", "flatMap", "reduce", "intervalJoin"})
+    void resultsAreThoseOfRocksDb(String operator) throws Exception {
         Configuration config = Job.config(LocalCluster.shared(), CacheMode.TINY, dir)
                 .set(KeelstateOptions.CACHE_SIZE, MemorySize.parse("1kb"));
         List<String> expected = run(config.clone().set(StateBackendOptions.STATE_BACKEND, "rocksdb"), operator);
         LATE.set(0);
         assertThat(run(config, operator)).hasSizeGreaterThanOrEqualTo(300)
                 .containsExactlyInAnyOrderElementsOf(expected);
-        assertThat(LATE.get() > 0).as("the job has seen late answers").isEqualTo(hasCallbacks);
+        assertThat(LATE.get()).as("late answers").isPositive();
     }
 
     private static final List<WeakReference<Order>> SEEN = new CopyOnWriteArrayList<>();

@@ -4,12 +4,14 @@ import static org.assertj.core.api.Assertions.assertThat;
 
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.TreeMap;
 import java.util.stream.Stream;
 import org.apache.flink.configuration.Configuration;
 import org.apache.flink.configuration.CoreOptions;
 import org.apache.flink.table.api.TableEnvironment;
 import org.apache.flink.table.api.config.ExecutionConfigOptions;
+import org.apache.flink.table.functions.ScalarFunction;
 import org.apache.flink.test.junit5.MiniClusterExtension;
 import org.apache.flink.types.Row;
 import org.apache.flink.types.RowKind;
@@ -28,21 +30,41 @@ import org.junit.jupiter.params.provider.MethodSource;
 class SqlResultsTest {
     private static final Map<String, String> QUERIES = Map.of(
             "join with a unique key",
-            "SELECT a.id, b.id, a.n, b.total FROM (SELECT * FROM slow WHERE n > 0) a JOIN "
+            "SELECT a.id, b.id AS other, a.n, b.total FROM (SELECT * FROM slow WHERE n > 0) a JOIN "
                     + "(SELECT id, SUM(n) AS total FROM b GROUP BY id) b ON a.id = b.id",
             "full join of updates",
-            "SELECT * FROM (SELECT MOD(n, 70) AS k, MAX(id) AS id FROM a GROUP BY MOD(n, 70)) a "
+            "SELECT k, a.id, c FROM (SELECT MOD(n, 70) AS k, MAX(id) AS id FROM a GROUP BY MOD(n, 70)) a "
                     + "FULL JOIN (SELECT id, COUNT(*) AS c FROM b GROUP BY id) b ON a.id = b.id",
-            "left join with a condition", "SELECT a.n, b.n FROM a LEFT JOIN b ON a.id = b.id AND a.n > 2 * b.n",
-            "join of long rows", "SELECT a.n, b.n, MD5(a.text || b.text) FROM a JOIN b ON a.id = b.id",
-            "aggregation", "SELECT c, COUNT(*), SUM(s) FROM (SELECT id, COUNT(*) AS c, SUM(n) AS s FROM a GROUP BY id) "
-                    + "GROUP BY c",
+            "left join with a condition", "SELECT a.n, b.n AS m FROM a LEFT JOIN b ON a.id = b.id AND a.n > 2 * b.n",
+            "join of long rows", "SELECT a.n, b.n AS m, MD5(a.text || b.text) FROM a JOIN b ON a.id = b.id",
+            "aggregation",
+            "SELECT MOD(s, 90), SUM(c), SUM(s) FROM (SELECT id, COUNT(*) AS c, SUM(n) AS s FROM a GROUP BY id) "
+                    + "GROUP BY MOD(s, 90)",
             "deduplication", "SELECT id, n FROM (SELECT *, ROW_NUMBER() OVER (PARTITION BY id ORDER BY ts DESC) AS r "
                     + "FROM a) WHERE r = 1",
             "top two", "SELECT id, n, r FROM (SELECT *, ROW_NUMBER() OVER (PARTITION BY id ORDER BY n DESC) AS r "
                     + "FROM a) WHERE r <= 2",
             "hopping windows", "SELECT id, window_start, SUM(n) FROM TABLE(HOP(TABLE a, DESCRIPTOR(ts), "
                     + "INTERVAL '0.1' SECOND, INTERVAL '0.2' SECOND)) GROUP BY id, window_start, window_end");
+
+    private static final Set<String> WAIT_FOR_EACH_MISS = Set.of("top two", "hopping windows");
+    private static volatile boolean sawLateAnswer;
+
+    /** It is chained behind the query's last operator, so its stack shows whether that has had a late answer. */
+    public static final class Probe extends ScalarFunction {
+        private static final long serialVersionUID = 1L;
+
+        public int eval() {
+            sawLateAnswer |= StackWalker.getInstance()
+                    .walk(stack -> stack.anyMatch(frame -> frame.getMethodName().equals("loaded")));
+            return 0;
+        }
+
+        @Override
+        public boolean isDeterministic() {
+            return false;
+        }
+    }
 
     @RegisterExtension
     static final MiniClusterExtension FLINK = new MiniClusterExtension();
@@ -57,7 +79,9 @@ class SqlResultsTest {
     void rowsAreThoseOfRocksDb(String name, boolean async) throws Exception {
         Map<String, Integer> expected = rowsOn(Backend.ROCKSDB, QUERIES.get(name), async);
         assertThat(expected).isNotEmpty();
+        sawLateAnswer = false;
         assertThat(rowsOn(Backend.CACHE_4_KB, QUERIES.get(name), async)).isEqualTo(expected);
+        assertThat(sawLateAnswer).as("late answers").isEqualTo(async && !WAIT_FOR_EACH_MISS.contains(name));
         assertThat(rowsOn(Backend.CACHE_16_MB, QUERIES.get(name), async)).isEqualTo(expected);
     }
 
@@ -76,8 +100,9 @@ class SqlResultsTest {
                         'fields.n.end' = '%d')""".formatted(table, table.equals("slow") ? -20_000 : 1,
                     table.equals("b") ? 120 : 350));
         }
+        tables.createTemporarySystemFunction("probe", Probe.class);
         Map<String, Integer> rows = new TreeMap<>();
-        try (CloseableIterator<Row> changes = tables.executeSql(query).collect()) {
+        try (CloseableIterator<Row> changes = tables.executeSql("SELECT *, probe() FROM (" + query + ")").collect()) {
             changes.forEachRemaining(row -> {
                 int count = row.getKind() == RowKind.INSERT || row.getKind() == RowKind.UPDATE_AFTER ? 1 : -1;
                 row.setKind(RowKind.INSERT);

@@ -21,7 +21,7 @@ import org.apache.flink.api.common.typeutils.base.MapSerializer;
 import org.apache.flink.queryablestate.client.state.serialization.KvStateSerializer;
 import org.apache.flink.runtime.state.internal.InternalMapState;
 
-/** Its iterators show changes during the iteration exactly when those of RocksDB do. */
+/** Its iterators read as far ahead as RocksDB's, so they see the same changes during an iteration. */
 public final class KeyedMap<K, N, U, V> extends KeyedState<K, N, Map<U, V>> implements InternalMapState<K, N, U, V> {
     private final Codec<U> keys;
     private final Codec<V> values;
