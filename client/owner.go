@@ -35,6 +35,8 @@ type Owner struct {
 	progress
 	step     uint64 // the newest one given
 	loadedAt uint64 // the step of the last Reload
+	// loaded has the places as that has read them.
+	loaded []groupPlace
 	// failed is returned by every batch: for ever if it is ErrFenced, else until Reload.
 	failed *Error
 	// latest is the newest batch with a position.
@@ -131,22 +133,24 @@ func (o *Owner) Position(g keygroup.Group) []byte {
 }
 
 // Offset returns where to read a partition of the source next: the lowest offset that any
-// owned key group lacks, or 0. It fails if the job's positions were not made by Batch.Record,
-// and with ErrPosition from a failed batch until Reload.
+// owned key group lacks, or 0. It fails if the job's positions were not made by Batch.Record.
+// From a failed batch until Reload, it goes back to what was last read from the cluster, so that
+// it never passes a record that is not stored.
 func (o *Owner) Offset(partition string) (uint64, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	known := o.progress
 	if o.failed != nil && errors.Is(o.failed, ErrPosition) {
-		return 0, o.failed.clone()
+		known = progress{places: o.loaded}
 	}
 	lowest := uint64(math.MaxUint64)
-	for _, p := range o.places {
+	for _, p := range known.places {
 		if p.err != nil {
 			return 0, p.err
 		}
 		lowest = min(lowest, p.offsets[partition])
 	}
-	return max(lowest, o.read[partition]), nil
+	return max(lowest, known.read[partition]), nil
 }
 
 // Batch starts a batch whose mutations must be in the owner's key groups.
@@ -257,6 +261,7 @@ func (o *Owner) load(ctx context.Context, step uint64) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.progress, o.failed, o.latest, o.loadedAt = loaded, nil, nil, step
+	o.loaded = slices.Clone(loaded.places)
 	return nil
 }
 

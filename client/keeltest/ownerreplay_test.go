@@ -58,12 +58,14 @@ func TestAJobThatReadsWhatItChangesCountsEachRecordOnce(t *testing.T) {
 	refused(t, errOf(o.Has("no int64", "p", 0)), keel.ErrInvalid, "key")
 }
 
-func TestAnOwnerGivesNoOffsetsAfterAFailedBatch(t *testing.T) {
+func TestAnOwnerPassesNoRecordOfAFailedBatch(t *testing.T) {
 	c := newCounting(t, keeltest.New(t, keeltest.Options{}))
 	ctx, o := t.Context(), c.acquire(0, 1)
 	bad := c.count.MergeNamespacesOp(1, keel.VoidNamespace)
 	refused(t, errOf(o.Batch().Record("p", 0, bad).Commit(ctx)), keel.ErrInvalid)
-	refused(t, errOf(o.Offset("p")), keel.ErrPosition, "Reload")
+	if offset := ok(o.Offset("p"))(t); offset != 0 {
+		t.Errorf("before Reload, the offset is %d", offset)
+	}
 	refused(t, errOf(o.Has(1, "p", 0)), keel.ErrPosition, "Reload")
 	if noError(t, o.Reload(ctx)); ok(o.Offset("p"))(t) != 0 || ok(o.Has(1, "p", 0))(t) {
 		t.Error("the owner has passed a record that is not stored")

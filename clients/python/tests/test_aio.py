@@ -139,8 +139,7 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
         tap.heal()
         with self.assertRaisesRegex(PositionMismatch, "CancelledError; call reload"):
             await commit(1, "b")
-        with self.assertRaises(PositionMismatch):
-            owner.offset("p")
+        self.assertEqual(owner.offset("p"), 0)
         await owner.reload()
         for offset in range(owner.offset("p"), 2):
             await commit(offset, "ab"[offset])

@@ -190,7 +190,8 @@ class Owners(JobTest):
         with mock.patch("keelstate._batch.wait", side_effect=KeyboardInterrupt):
             with self.assertRaises(KeyboardInterrupt):
                 owner.batch().record("p", 0, self.counts.add_op("a", 1)).commit()
-        for call in lambda: owner.offset("p"), lambda: owner.has("a", "p", 0), owner.batch().commit:
+        self.assertEqual(owner.offset("p"), 0)
+        for call in lambda: owner.has("a", "p", 0), owner.batch().commit:
             with self.fails("position_mismatch", "KeyboardInterrupt; call reload", PositionMismatch):
                 call()
 

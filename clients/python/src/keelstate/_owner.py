@@ -106,6 +106,7 @@ class OwnerCore(Generic[K]):
         self._turns = Turns(self._api.waiter)  # so that batches leave in the order of their steps
         self._lock = threading.Lock()  # guards the rest
         self._progress = Progress(key_groups, {})
+        self._loaded = Progress(key_groups, {})  # as the last reload has read it
         self._step = self._loaded_at = 0  # the newest step, and that of the last reload
         self._latest: Move | None = None  # of the newest batch with a position
         self._announced: dict[int, Source] = {}  # by id, in order: of calls whose coroutines have not run
@@ -133,13 +134,12 @@ class OwnerCore(Generic[K]):
     def offset(self, partition: str) -> int:
         """Return where to read a partition next: the lowest offset that an owned key group lacks, or 0.
 
-        After a failed batch it raises PositionMismatch until a reload.
+        From a failed batch until a reload, it goes back to what was last read from the cluster, so that it
+        never passes a record that is not stored.
         """
         check_partition(partition)
         with self._lock:
-            if isinstance(self._failed, PositionMismatch):
-                self._check_usable()
-            return self._progress.offset(partition)
+            return (self._loaded if isinstance(self._failed, PositionMismatch) else self._progress).offset(partition)
 
     def position(self, key_group: int) -> bytes:
         """Return that of a key group after the batches that were started. It is empty if there is none."""
@@ -183,6 +183,7 @@ class OwnerCore(Generic[K]):
         with self._lock:
             self._progress = Progress(
                 self.key_groups, {o.key_group: Place(o.step, shared[o.position]) for o in stored})
+            self._loaded = Progress(self.key_groups, dict(self._progress.places))
             self._failed, self._latest, self._loaded_at = None, None, step
             self._announced.clear()
 
