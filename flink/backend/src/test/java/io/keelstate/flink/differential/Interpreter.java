@@ -1,5 +1,7 @@
 package io.keelstate.flink.differential;
 
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
+
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Collections;
@@ -115,6 +117,7 @@ final class Interpreter implements Triggerable<String, VoidNamespace> {
                         all(program.then());
                     });
                 }
+                setOrDeleteTimer(program.timer() / 128);
                 argument[0] = -1; // the backend must not keep the job's objects
             }
         }
@@ -145,6 +148,7 @@ final class Interpreter implements Triggerable<String, VoidNamespace> {
                 case APPEND_ALL -> states.list().asyncAddAll(Collections.nCopies(program.argument() % 3, argument));
                 case REPLACE -> states.list().asyncUpdate(Collections.nCopies(program.argument() % 3, argument));
                 case CLEAR_LIST -> states.list().asyncClear();
+                case APPEND_NULL -> appendNull(states);
                 case GET -> states.map().asyncGet(mapKey);
                 case CONTAINS -> states.map().asyncContains(mapKey);
                 case PUT -> states.map().asyncPut(mapKey, argument);
@@ -159,6 +163,7 @@ final class Interpreter implements Triggerable<String, VoidNamespace> {
                     entry.setValue(new long[] {program.argument()});
                 }));
                 case READ_FOR_EACH_KEY -> states.map().asyncKeys().thenCompose(keys -> keys.onNext(each -> {
+                    log("item " + show(each));
                     sets.get(0).map().asyncGet(each).thenAccept(found -> log(show(found)));
                 }));
                 case REDUCED -> states.reducing().asyncGet();
@@ -170,6 +175,12 @@ final class Interpreter implements Triggerable<String, VoidNamespace> {
                         states.value().asyncValue(), states.aggregating().asyncGet()));
                 default -> null;
             };
+        }
+
+        /** The call itself throws, also behind calls that wait. */
+        private StateFuture<?> appendNull(States states) {
+            assertThatThrownBy(() -> states.list().asyncAdd(null)).hasRootCauseInstanceOf(NullPointerException.class);
+            return states.value().asyncValue();
         }
 
         private Object sync(Program program, long[] argument) {

@@ -2,31 +2,39 @@ package io.keelstate.flink.internal.async;
 
 import java.util.Collection;
 import java.util.List;
+import java.util.Objects;
 import javax.annotation.Nullable;
 import org.apache.flink.api.common.state.v2.StateFuture;
 import org.apache.flink.api.common.state.v2.StateIterator;
 import org.apache.flink.api.common.typeutils.TypeSerializer;
-import org.apache.flink.api.common.typeutils.base.ListSerializer;
 import org.apache.flink.core.state.StateFutureUtils;
 import org.apache.flink.runtime.state.internal.InternalListState;
 import org.apache.flink.runtime.state.v2.adaptor.ListStateAdaptor;
 
 final class AsyncList<K, N, V> extends ListStateAdaptor<K, N, V> {
     private final Calls calls;
-    private final ListSerializer<V> lists;
+    private final TypeSerializer<V> elements;
 
     AsyncList(InternalListState<K, N, V> state, Calls calls, TypeSerializer<V> elements) {
         super(state);
         this.calls = calls;
-        lists = new ListSerializer<>(elements);
+        this.elements = elements;
+    }
+
+    private V copy(V element) {
+        return elements.copy(Objects.requireNonNull(element));
+    }
+
+    private List<V> copyAll(List<V> values) {
+        return values.stream().map(this::copy).toList();
     }
 
     /** An empty list is null, also with a TTL. */
     @Override
     @Nullable
     public Iterable<V> get() {
-        Iterable<V> elements = super.get();
-        return elements == null || !elements.iterator().hasNext() ? null : elements;
+        Iterable<V> all = super.get();
+        return all == null || !all.iterator().hasNext() ? null : all;
     }
 
     @Override
@@ -36,17 +44,17 @@ final class AsyncList<K, N, V> extends ListStateAdaptor<K, N, V> {
 
     @Override
     public StateFuture<Void> asyncAdd(V value) {
-        return calls.order.call(null, value, lists.getElementSerializer()::copy, super::asyncAdd);
+        return calls.order.call(null, value, this::copy, super::asyncAdd);
     }
 
     @Override
     public StateFuture<Void> asyncAddAll(List<V> values) {
-        return calls.order.call(null, values, lists::copy, super::asyncAddAll);
+        return calls.order.call(null, values, this::copyAll, super::asyncAddAll);
     }
 
     @Override
     public StateFuture<Void> asyncUpdate(List<V> values) {
-        return calls.order.call(calls.cell, values, lists::copy, super::asyncUpdate);
+        return calls.order.call(calls.cell, values, this::copyAll, super::asyncUpdate);
     }
 
     @Override

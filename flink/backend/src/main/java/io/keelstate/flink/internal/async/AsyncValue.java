@@ -22,7 +22,7 @@ final class AsyncValue<K, N, V> extends ValueStateAdaptor<K, N, V> {
 
     @Override
     public StateFuture<Void> asyncUpdate(V value) {
-        return calls.order.call(null, value, values::copy, super::asyncUpdate);
+        return calls.order.call(null, value, given -> given == null ? null : values.copy(given), super::asyncUpdate);
     }
 
     @Override

@@ -109,7 +109,16 @@ final class CallOrder<K> {
         return !waiting.isEmpty();
     }
 
-    <T> StateFuture<T> call(Supplier<Range> reads, Supplier<StateFuture<T>> action) {
+    /** Whether something that the current record does now has to wait for what it has done before. */
+    boolean hasQueuedSteps() {
+        if (waiting.isEmpty()) {
+            return false;
+        }
+        select();
+        return !isCaughtUp();
+    }
+
+    <T> StateFuture<T> call(@Nullable Supplier<Range> reads, Supplier<StateFuture<T>> action) {
         return call(reads, null, UnaryOperator.identity(), nothing -> action.get());
     }
 
@@ -117,7 +126,8 @@ final class CallOrder<K> {
      * Runs a call of the job, or queues it.
      *
      * @param reads null if the call needs nothing from the store
-     * @param copy saves the argument from the job's later changes, as serializing it at once would
+     * @param copy saves the argument from the job's later changes, as serializing it at once would. If it throws, the
+     *     call runs at once, so that a bad argument fails the call itself.
      * @param action makes the call on the synchronous state
      */
     <A, T> StateFuture<T> call(@Nullable Supplier<Range> reads, @Nullable A argument, UnaryOperator<A> copy,
@@ -133,7 +143,7 @@ final class CallOrder<K> {
         }
         A saved;
         try {
-            saved = argument == null ? null : copy.apply(argument);
+            saved = copy.apply(argument);
         } catch (RuntimeException cannotCopy) {
             return answer(action.apply(argument));
         }

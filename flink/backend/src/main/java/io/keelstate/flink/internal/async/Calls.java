@@ -38,18 +38,28 @@ final class Calls {
         }
     }
 
-    /** What the job chains to the iteration runs after all that it has started within it. */
+    /**
+     * The action for an item runs after all that the action for the item before has started. The task waits for those
+     * misses, because a batch for each item of a long map would take far longer.
+     */
     <T> StateIterator<T> iterator(@Nullable Iterable<T> items) {
         return new CompleteStateIterator<>(items) {
             @Override
             public <U> StateFuture<Collection<U>> onNext(
                     FunctionWithException<T, StateFuture<? extends U>, Exception> iterating) {
-                return order.answer(super.onNext(iterating));
+                return order.call(null, () -> super.onNext(item -> {
+                    StateFuture<? extends U> result = iterating.apply(item);
+                    order.catchUp();
+                    return result;
+                }));
             }
 
             @Override
             public StateFuture<Void> onNext(ThrowingConsumer<T, Exception> iterating) {
-                return order.answer(super.onNext(iterating));
+                return order.call(null, () -> super.onNext(item -> {
+                    iterating.accept(item);
+                    order.catchUp();
+                }));
             }
         };
     }

@@ -1,6 +1,8 @@
 package io.keelstate.flink.internal.async;
 
 import java.util.Collection;
+import java.util.HashMap;
+import java.util.Map;
 import java.util.Set;
 import javax.annotation.Nullable;
 import org.apache.flink.runtime.state.KeyGroupedInternalPriorityQueue;
@@ -18,6 +20,8 @@ final class SettledTimers<T> implements KeyGroupedInternalPriorityQueue<T> {
     private final CallOrder<?> order;
     private final Loader<?> loader;
     private final boolean processingTime;
+    /** Timers that waiting records have set ahead of their queued steps, and how often. */
+    private final Map<T, Integer> setAhead = new HashMap<>();
     private long lastFired = Long.MIN_VALUE;
 
     SettledTimers(String name, KeyGroupedInternalPriorityQueue<T> timers, CallOrder<?> order, Loader<?> loader) {
@@ -75,8 +79,15 @@ final class SettledTimers<T> implements KeyGroupedInternalPriorityQueue<T> {
         return timer;
     }
 
+    /**
+     * It cannot be queued, because Flink schedules its wake-up by the result. Earlier steps may not undo it instead.
+     */
     @Override
     public boolean add(T timer) {
+        if (order.hasQueuedSteps()) {
+            setAhead.merge(timer, 1, Integer::sum);
+            order.callback(() -> setAhead.compute(timer, (same, count) -> count == 1 ? null : count - 1));
+        }
         return timers.add(timer);
     }
 
@@ -85,9 +96,14 @@ final class SettledTimers<T> implements KeyGroupedInternalPriorityQueue<T> {
         timers.addAll(more);
     }
 
+    /** Flink ignores the result. */
     @Override
     public boolean remove(T timer) {
-        return timers.remove(timer);
+        if (order.hasQueuedSteps()) {
+            order.callback(() -> remove(timer));
+            return false;
+        }
+        return !setAhead.containsKey(timer) && timers.remove(timer);
     }
 
     @Override
