@@ -56,7 +56,7 @@ final class Job implements AutoCloseable {
         env.setParallelism(parallelism).setMaxParallelism(6).setBufferTimeout(5);
         pipeline.apply(env.addSource(new Feed.Source(feed)).uid("source"))
                 .transform("sink", Types.VOID, new Feed.Sink(feed)).uid("sink").setParallelism(1).disableChaining();
-        id = Await.result(flink.submitJob(env.getStreamGraph())).getJobID();
+        id = Await.result(flink.submitJob(env.getStreamGraph().getJobGraph())).getJobID();
     }
 
     private static synchronized MiniCluster shared() throws Exception {

@@ -98,7 +98,7 @@ public final class Driver {
         Pipeline.STEPS.clear();
         Pipeline.OUTPUT.clear();
         watermark = 0;
-        job = flink.submitJob(Pipeline.build(config)).get().getJobID();
+        job = flink.submitJob(Pipeline.build(config).getJobGraph()).get().getJobID();
         send(Pipeline.NOTHING, 1);
         // A checkpoint is refused until the JobManager knows that the tasks run.
         CompletableFuture<JobResult> result = flink.requestJobResult(job);
