@@ -126,10 +126,12 @@ func (w *watcher) run(ctx context.Context) error {
 
 // restart says how to go on without the cursor.
 func (w *watcher) restart() string {
+	const discardCopy = ", and first empty any copy that you have built, because it has missed deletions"
 	if w.cursorFile != "" {
-		return "check that " + w.cursorFile + " belongs to this state; for a new start, remove " + w.cursorFile + " and give --from content"
+		return "check that " + w.cursorFile + " belongs to this state; for a new start, remove " + w.cursorFile +
+			" and give --from content" + discardCopy
 	}
-	return "for a new start, give --from content and no --cursor"
+	return "for a new start, give --from content and no --cursor" + discardCopy
 }
 
 func (w *watcher) follow(ctx context.Context, o keel.WatchOptions) error {

@@ -54,7 +54,8 @@ public final class MarkFileSystem extends FileSystem {
 
     private static IOException noFile(Path path) {
         return new IOException(path + " names a mark in a Keelstate cluster and is no file. Restore this checkpoint with "
-                + "state.backend.type: keelstate, and take a savepoint to change the backend.");
+                + "state.backend.type: keelstate, and take a savepoint to change the backend. "
+                + "With State V2, it must be of --type native.");
     }
 
     @Override
