@@ -140,6 +140,7 @@ func (j *flinkJob) tryStart(from string, parallelism int, settings ...string) er
 		"restart-strategy.type=none",
 		"execution.async-state.active-buffer-timeout=5",
 		"execution.checkpointing.interval=10000 d",
+		"execution.checkpointing.min-pause=300 d", // Flink 2.3 takes the first checkpoint after it
 		"execution.checkpointing.dir=file://" + filepath.Join(j.node.root(), "flink"),
 		"execution.checkpointing.externalized-checkpoint-retention=RETAIN_ON_CANCELLATION",
 	}, settings...)...)

@@ -81,6 +81,8 @@ final class Job implements AutoCloseable {
     static Configuration config(LocalCluster cluster, CacheMode mode, Path dir) {
         return Stored.newApplication(cluster, mode).set(CheckpointingOptions.CHECKPOINTS_DIRECTORY, dir.toUri().toString())
                 .set(CheckpointingOptions.CHECKPOINTING_INTERVAL, Duration.ofDays(10_000))
+                // Flink 2.3 takes a job's first checkpoint after this pause, whatever the interval.
+                .set(CheckpointingOptions.MIN_PAUSE_BETWEEN_CHECKPOINTS, Duration.ofDays(300))
                 .set(ExecutionOptions.ASYNC_STATE_ACTIVE_BUFFER_TIMEOUT, 5L) // the default holds a small batch back for a second
                 .set(RestartStrategyOptions.RESTART_STRATEGY, "fixed-delay").set(RestartStrategyOptions.RESTART_STRATEGY_FIXED_DELAY_ATTEMPTS, 3)
                 .set(RestartStrategyOptions.RESTART_STRATEGY_FIXED_DELAY_DELAY, Duration.ZERO);

@@ -4,7 +4,6 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import io.keelstate.client.testing.LocalCluster;
-import io.keelstate.flink.KeelstateOptions;
 import java.lang.ref.WeakReference;
 import java.nio.file.Path;
 import java.time.Duration;

@@ -79,6 +79,7 @@ class NativeSnapshotTest {
     @ValueSource(strings = {"hashmap", "rocksdb"})
     void anotherKeyTypeIsRefused(String from) throws Exception {
         List<KeyedStateHandle> handles = List.of(writtenBy(from));
+        rig.open().close(); // it declares the application, which a refused restore need not do
         assertThatThrownBy(() -> rig.open(StringSerializer.INSTANCE, 0, 1, handles)).hasMessageContainingAll(from, "Keep the type of the key");
         rig.stored.awaitNothing();
         assertThat(state(rig.open(handles.get(0)), VALUE).value()).isEqualTo(1);

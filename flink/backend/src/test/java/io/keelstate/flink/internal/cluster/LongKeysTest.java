@@ -6,7 +6,6 @@ import io.keelstate.client.Page;
 import io.keelstate.client.Row;
 import io.keelstate.flink.internal.cache.MemoryStore;
 import io.keelstate.flink.internal.cache.RowKeys;
-import io.keelstate.flink.internal.cluster.LongKeys;
 import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
