@@ -16,6 +16,12 @@ func builtJar(b compat.Baseline) string {
 	return "../../.deps/baseline-" + b.Commit + "/bin/keelstate-flink.jar"
 }
 
+// savepoint takes one of the format CANONICAL or NATIVE, and returns its directory.
+func (j *flinkJob) savepoint(format string) string {
+	j.t.Helper()
+	return strings.TrimPrefix(j.do("savepoint", format, "file://"+filepath.Join(j.node.root(), "flink"))[0], "file:")
+}
+
 // nodeForFlink starts a cluster of one node at the newest version that the release supports.
 func nodeForFlink(t *testing.T, r release) operator {
 	o := singleNode(t, r, r, "rocks")
