@@ -139,7 +139,8 @@ class OwnerCore(Generic[K]):
         """
         check_partition(partition)
         with self._lock:
-            return (self._loaded if isinstance(self._failed, PositionMismatch) else self._progress).offset(partition)
+            known = self._loaded if isinstance(self._failed, PositionMismatch) else self._progress
+            return known.offset(partition)
 
     def position(self, key_group: int) -> bytes:
         """Return that of a key group after the batches that were started. It is empty if there is none."""
