@@ -101,17 +101,19 @@ public abstract class Op<T> {
         };
     }
 
-    /** Brings rows into the cache with at most one read. */
+    /**
+     * Brings rows into the cache with at most two reads. The first is small: the client fills a request by the size of
+     * the answers that it allows, so only a few large reads share a round trip.
+     */
     static Op<Void> load(Range range) {
         return new Op<>(range.group()) {
-            private boolean asked;
+            private int reads;
 
             @Override
             boolean advance(CachedRows rows, Group in) throws Miss {
-                byte[] gap = asked ? null : rows.firstGap(in, range);
-                asked = true;
+                byte[] gap = reads == 2 ? null : rows.firstGap(in, range);
                 if (gap != null) {
-                    throw new Miss(in, gap, range.end(), Math.max(range.rows(), PAGE_ROWS));
+                    throw new Miss(in, gap, range.end(), ++reads == 1 ? PAGE_ROWS : Math.max(range.rows(), PAGE_ROWS));
                 }
                 return true;
             }

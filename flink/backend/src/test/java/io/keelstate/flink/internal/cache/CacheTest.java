@@ -101,6 +101,27 @@ class CacheTest {
         assertThat(store.reads).isEqualTo(1);
     }
 
+    /** The client fills a request with reads whose answers may have 8 MiB together. */
+    @Test
+    void aLoadAsksForALargePageOnlyIfItsCellIsLong() {
+        for (int i = 0; i < 4000; i++) {
+            store.rows(0).put(RowKeys.concat(key(i < 200 ? 0 : 1), key(i), key(i).length), VALUE);
+        }
+        Cache cache = cache(64 << 20);
+        Range few = Range.ofCell(0, key(0), 4096);
+        cache.load(List.of(few));
+        runUpkeep();
+        assertThat(cache.holds(few)).isTrue();
+        assertThat(store.reads).isEqualTo(1);
+        assertThat((8 << 20) / store.mostBytesAsked).isGreaterThanOrEqualTo(128);
+
+        Range many = Range.ofCell(0, key(1), 4096);
+        cache.load(List.of(many));
+        runUpkeep();
+        assertThat(cache.holds(many)).isTrue();
+        assertThat(store.reads).isEqualTo(3);
+    }
+
     @Test
     void onlyTheLastOfManyChangesIsWritten() {
         Cache cache = cache(16 << 20);

@@ -20,6 +20,7 @@ public final class MemoryStore implements RowStore {
     boolean holdReads;
     boolean holdWrites;
     int reads;
+    int mostBytesAsked;
     int rowsWritten;
     RuntimeException refusal;
 
@@ -50,6 +51,7 @@ public final class MemoryStore implements RowStore {
 
     @Override
     public CompletableFuture<Page> page(int group, byte[] from, byte[] end, int maxRows, int maxBytes, boolean keysOnly) {
+        mostBytesAsked = Math.max(mostBytesAsked, maxBytes);
         List<Row> page = new ArrayList<>();
         int bytes = 0;
         for (Map.Entry<byte[], byte[]> row : rows(group).subMap(from, end).entrySet()) {
