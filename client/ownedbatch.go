@@ -155,6 +155,10 @@ func (o *Owner) checkLocked(b *Batch) error {
 		return invalid("position", "the owner keeps offsets; use either Record or SetPosition in a job")
 	}
 	for partition, first := range b.owned.first {
+		if first+1 == o.read[partition] {
+			return invalid("offset", fmt.Sprintf("partition %.100q goes back to %d, the last record of an earlier "+
+				"batch; put all mutations of a record in one batch", partition, first))
+		}
 		if first < o.read[partition] {
 			return invalid("offset", fmt.Sprintf("partition %.100q goes back from %d to %d; put all mutations of a record in one batch, and call Reload before you read again",
 				partition, o.read[partition]-1, first))

@@ -300,7 +300,7 @@ func TestBadOwnedWritesAreRefused(t *testing.T) {
 	}
 	c.wantEach(0)
 	ok(o.Batch().Record("p", 5).Commit(ctx))(t)
-	refused(t, errOf(o.Batch().Record("p", 5, add).Commit(ctx)), keel.ErrInvalid, "goes back")
+	refused(t, errOf(o.Batch().Record("p", 5, add).Commit(ctx)), keel.ErrInvalid, "goes back to 5, the last record")
 
 	refused(t, errOf(c.job.AcquireShare(ctx, 2, 2)), keel.ErrInvalid, "from 0 to 1")
 	refused(t, errOf(c.job.AcquireShare(ctx, 0, 129)), keel.ErrInvalid, "1 to 128")

@@ -137,6 +137,9 @@ class Progress:
         if source.position and (source.next or self.read):
             raise invalid("the owner keeps offsets; use either record or set_position in a job", "position")
         for partition, first in source.first.items():
+            if first + 1 == self.read.get(partition, 0):
+                raise invalid(f"partition {partition[:100]!r} goes back to {first}, the last record of an "
+                              "earlier batch; put all mutations of a record in one batch", "offset")
             if first < self.read.get(partition, 0):
                 raise invalid(f"partition {partition[:100]!r} goes back from {self.read[partition] - 1} to "
                               f"{first}; put all mutations of a record in one batch, and call reload before "
