@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/keelstate/keelstate/cluster/internal/ancestry"
+	"github.com/keelstate/keelstate/cluster/internal/lostlog"
 	"github.com/keelstate/keelstate/cluster/raftlog"
 	"github.com/keelstate/keelstate/cluster/transport"
 	"github.com/keelstate/keelstate/internal/base"
@@ -34,6 +35,7 @@ func (n *Node) loadBoots() error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, base.ErrCorrupt) {
 		return err
 	}
+	n.knowsPeers = err == nil
 	if !r.Own.Extends(id.History) {
 		n.logger.Warn("the boot history is missing, damaged or old; using its copy in IDENTITY", "error", err)
 		r.Own, r.Log = id.History.At(ancestry.Unknown, ancestry.Unknown), ""
@@ -151,14 +153,14 @@ func (n *Node) probeAll(claim string, timeout time.Duration) (map[base.NodeID]in
 	return answers, clone
 }
 
-// refuseTruncated stops a node without peers whose log was cut: nobody could rebuild
-// it, so the log stays where it is and the operator decides.
-func (n *Node) refuseTruncated(err error) error {
-	if !errors.Is(err, raftlog.ErrTruncated) || n.Identity().Cluster == "" || !n.addresses.alone && len(n.peers())+len(n.witness.book.Peers()) > 0 {
+// refuseWithoutPeers stops a node without peers whose log is lost or damaged: nobody could
+// rebuild it, so the directory stays as it is and the operator decides.
+func (n *Node) refuseWithoutPeers(err error) error {
+	alone := n.addresses.alone || n.knowsPeers && len(n.peers())+len(n.witness.book.Peers()) == 0
+	if n.Identity().Cluster == "" || !alone {
 		return nil
 	}
-	return fmt.Errorf("%w; this node has no peer to rebuild it from: put the complete log back, restore a checkpoint, "+
-		"or accept the loss of the newest writes with `keelstate-node accept-data-loss --data-dir %s`", err, n.opts.DataDir)
+	return lostlog.NoPeerToRebuild(n.opts.DataDir, err)
 }
 
 // sealLog records the end of the closed log.

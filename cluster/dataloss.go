@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/keelstate/keelstate/cluster/internal/ancestry"
+	"github.com/keelstate/keelstate/cluster/internal/lostlog"
 	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/vfs"
@@ -68,7 +69,7 @@ func AcceptDataLoss(dir string, now time.Time, without ...base.NodeID) (err erro
 }
 
 // checkMajorityRemains counts members only. The boot history also remembers removed nodes,
-// to refuse them; the address book forgets them.
+// to refuse them; the address book forgets them. A lone node without its log is no majority.
 func checkMajorityRemains(dir string, known map[base.NodeID]ancestry.History, without []base.NodeID) error {
 	var book addressBook
 	if err := book.open(dir); err != nil {
@@ -77,6 +78,9 @@ func checkMajorityRemains(dir string, known map[base.NodeID]ancestry.History, wi
 	members := slices.Collect(maps.Keys(book.all()))
 	if len(members) == 0 && !book.alone { // the file is lost
 		members = slices.Collect(maps.Keys(known))
+	}
+	if gone, _ := lostlog.IsGone(vfs.OS, filepath.Join(dir, "raftlog")); gone && len(members) == 0 {
+		return lostlog.NoPeerToRebuild(dir, lostlog.ErrGone)
 	}
 	nodes := len(members) + 1
 	if left := len(slices.DeleteFunc(members, func(m base.NodeID) bool { return slices.Contains(without, m) })) + 1; 2*left <= nodes {

@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -104,6 +105,53 @@ func TestFilesDeletedUnderAllNodesAreWrittenAgain(t *testing.T) {
 					t.Error("the write after the repair is lost")
 				}
 			})
+		})
+	}
+}
+
+func TestALoneNodeWithoutItsLogStartsOnceItIsBack(t *testing.T) {
+	losses := map[string]func(k *kit){
+		"directory": func(k *kit) { k.takeAway(0, "raftlog") },
+		"segments":  func(k *kit) { k.takeAway(0, "raftlog/*.rlog") },
+		"header": func(k *kit) {
+			path := mustGlob(k.t, filepath.Join(k.Dir(0), "raftlog/*.rlog"))[0]
+			raw, err := os.ReadFile(path)
+			copy(raw, "not a segment")
+			if err := errors.Join(err, os.WriteFile(path, raw, 0o600)); err != nil {
+				k.t.Fatal(err)
+			}
+		},
+	}
+	for name, lose := range losses {
+		simulatedRun(t, name, func(t *testing.T) {
+			k := guardedKit(t, "mem", 1, time.Hour)
+			k.Stop(0)
+			log, spare := filepath.Join(k.Dir(0), "raftlog"), t.TempDir()
+			if err := os.CopyFS(spare, os.DirFS(log)); err != nil {
+				t.Fatal(err)
+			}
+			lose(k)
+			before := fileSums(t, k.Dir(0))
+			errs := []error{k.TryStart(0)}
+			if name != "header" {
+				errs = append(errs, cluster.AcceptDataLoss(k.Dir(0), time.Now()))
+			}
+			for _, err := range errs {
+				if err == nil || !strings.Contains(err.Error(), "export --partial --from "+k.Dir(0)) {
+					t.Fatalf("the refusal must name the export: %v", err)
+				}
+			}
+			if !maps.Equal(before, fileSums(t, k.Dir(0))) {
+				t.Error("the refusal has changed the directory")
+			}
+			if keys, _, err := k.exported(true, k.Dir(0)); err != nil || keys != "map[flushed:1]" {
+				t.Errorf("the export has %s: %v", keys, err)
+			}
+			if err := errors.Join(os.RemoveAll(log), os.CopyFS(log, os.DirFS(spare))); err != nil {
+				t.Fatal(err)
+			}
+			k.Start(0)
+			k.wantBothKeys()
 		})
 	}
 }

@@ -74,6 +74,8 @@ type Node struct {
 	usage     usageCache
 	// seal is how far the Raft log must reach when it is opened.
 	seal raftlog.Seal
+	// knowsPeers says that the boot history was read, so that it lists every peer the node has met.
+	knowsPeers bool
 	// followedVersion is the cluster version last acted on; owned by reconcileLoop.
 	followedVersion int
 

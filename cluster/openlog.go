@@ -3,13 +3,12 @@ package cluster
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"math"
 	"path/filepath"
 	"slices"
 	"time"
 
-	"github.com/keelstate/keelstate/cluster/internal/datadir"
+	"github.com/keelstate/keelstate/cluster/internal/lostlog"
 	"github.com/keelstate/keelstate/cluster/raftlog"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/failpoint"
@@ -37,7 +36,7 @@ func (n *Node) openLog() error {
 		return err
 	}
 	log, boots, err := n.tryLog(dir, opts)
-	if refusal := n.refuseTruncated(err); refusal != nil {
+	if refusal := n.refuseWithoutPeers(err); refusal != nil {
 		return refusal
 	}
 	if errors.Is(err, base.ErrCorrupt) || errors.Is(err, base.ErrDamaged) {
@@ -86,21 +85,14 @@ func (n *Node) expectNewLog(dir string) error {
 	if n.mu.identity.RaftLog == "" {
 		return nil
 	}
-	if gone, err := n.logIsGone(dir); err != nil || !gone {
+	if gone, err := lostlog.IsGone(n.opts.Log.FS, dir); err != nil || !gone {
 		return err
+	}
+	if refusal := n.refuseWithoutPeers(lostlog.ErrGone); refusal != nil {
+		return refusal
 	}
 	n.logger.Error("this node's raft log is gone; every replica is rebuilt from its peers")
 	return n.forgetLog()
-}
-
-// logIsGone reports whether the log's directory holds nothing of a log.
-func (n *Node) logIsGone(dir string) (bool, error) {
-	names, err := n.opts.Log.FS.List(dir)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return false, fmt.Errorf("looking for the raft log: %w", err)
-	}
-	ofLog := func(name string) bool { return name != "LOCK" && !datadir.MadeByVolume(name) }
-	return !slices.ContainsFunc(names, ofLog), nil
 }
 
 // forgetLog makes durable that the next log is a new one, and that the node's

@@ -8,6 +8,7 @@ import (
 	"github.com/keelstate/keelstate/broadcast"
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster/internal/ancestry"
+	"github.com/keelstate/keelstate/cluster/internal/lostlog"
 	"github.com/keelstate/keelstate/cluster/internal/rescale"
 	"github.com/keelstate/keelstate/cluster/internal/system"
 	"github.com/keelstate/keelstate/internal/base"
@@ -104,7 +105,7 @@ func (n *Node) useRejoin(boot string, refusal error) (ancestry.History, error) {
 		id := &n.mu.identity
 		id.SystemGeneration = max(id.SystemGeneration, in.Rejoin.SystemGeneration-1) // forgetLog adds one
 		dir := filepath.Join(n.opts.DataDir, "raftlog")
-		if lost, err := n.logIsGone(dir); err != nil || !lost {
+		if lost, err := lostlog.IsGone(n.opts.Log.FS, dir); err != nil || !lost {
 			return ancestry.History{Epoch: in.Rejoin.Epoch}, n.keepLogAside(dir, ErrStaleDirectory)
 		}
 		return ancestry.History{Epoch: in.Rejoin.Epoch}, n.forgetLog()

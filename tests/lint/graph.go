@@ -176,6 +176,7 @@ func mayImport() map[string][]string {
 		"tests/lint":                      {},
 		"client/keeltest":                 {"internal", "client", "api", "keygroup", "raftfsm", "engine", "broadcast", "cluster", "objectstore", "snapshot"},
 		"cluster/internal/datadir":        {"internal"},
+		"cluster/internal/lostlog":        {"internal", "cluster/internal/datadir", "cluster/raftlog"},
 		"cluster/internal/raftgroup":      {"internal", "cluster/internal/logbridge", "cluster/internal/datadir", "cluster/raftlog", "cluster/transport", "broadcast/meta"},
 		"cluster/internal/system":         {"internal", "cluster/internal/zones", "cluster/internal/datadir", "cluster/internal/raftgroup", "cluster/transport", "broadcast", "snapshot"},
 		"cluster/internal/backup":         {"internal", "cluster/internal/datadir", "cluster/internal/raftgroup", "cluster/internal/system", "cluster/checkpoint", "cluster/raftlog", "raftfsm", "engine", "keygroup", "broadcast", "snapshot", "objectstore"},
