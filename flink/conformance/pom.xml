@@ -141,8 +141,10 @@
             <plugin>
                 <artifactId>maven-surefire-plugin</artifactId>
                 <configuration>
-                    <!-- What the planner's own build sets. -->
+                    <!-- Each case generates new code and runs briefly, so the optimizing compiler only costs time.
+                         The rest is what the planner's own build sets. -->
                     <argLine>
+                        -XX:TieredStopAtLevel=1 -XX:ReservedCodeCacheSize=400m
                         -Xmx3g -XX:+UseSerialGC -Duser.country=US -Duser.language=en
                         -Djunit.platform.reflection.search.useLegacySemantics=true
                         --add-opens=java.base/java.util=ALL-UNNAMED --add-opens=java.base/java.lang=ALL-UNNAMED
