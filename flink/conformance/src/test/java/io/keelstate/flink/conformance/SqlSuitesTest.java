@@ -13,6 +13,7 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.Set;
 import java.util.TreeMap;
 import java.util.stream.Collectors;
@@ -33,6 +34,7 @@ class SqlSuitesTest {
     private final Map<Verdict, Integer> counts = new TreeMap<>();
     private final List<String> knownOnRocksDb = lines("/fail-on-rocksdb.txt");
     private final List<String> openOrder = lines("/open-order.txt");
+    private boolean taskFailureHeard;
 
     SqlSuitesTest() throws IOException {}
 
@@ -51,6 +53,9 @@ class SqlSuitesTest {
         return Stream.concat(suites, Stream.of(dynamicTest("Keelstate was loaded", () -> {
             Files.writeString(Path.of("target/conformance.txt"), counts + "\n");
             assertThat(counts).containsKey(Verdict.PASSED);
+            if (selection.equals("sample")) {
+                assertThat(taskFailureHeard).as("the failures that the suites plan are in Flink's log").isTrue();
+            }
         }))).onClose(report::close);
     }
 
@@ -83,9 +88,10 @@ class SqlSuitesTest {
         return runs.stream().<DynamicNode>map(run -> {
             Verdict verdict = verdictOf(run, failOnRocksDb);
             counts.merge(verdict, 1, Integer::sum);
+            taskFailureHeard |= !run.taskFailures().isEmpty();
             report.println(String.join("\t", verdict.name(), run.method(), run.parameters(), run.used().toString(),
                     failOnRocksDb.contains(run.id()) ? "also on RocksDB" : "", run.taskFailures().toString(),
-                    run.failure() == null ? "" : run.failure().toString().replaceAll("\\s+", " ")));
+                    run.failure() == null ? "" : causes(run.failure())));
             return dynamicTest(run.method() + " " + run.parameters() + " " + run.used(), () -> {
                 if (verdict == Verdict.FAILED) {
                     throw new AssertionError(run.method() + " " + run.parameters() + " " + run.used(), run.failure());
@@ -94,6 +100,11 @@ class SqlSuitesTest {
                 }
             });
         }).toList();
+    }
+
+    private static String causes(Throwable failure) {
+        return Stream.iterate(failure, Objects::nonNull, Throwable::getCause).map(Throwable::toString)
+                .collect(Collectors.joining("; ")).replaceAll("\\s+", " ");
     }
 
     /** A failure counts unless it is listed, so that a broken class path cannot excuse all cases. */

@@ -9,6 +9,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import javax.annotation.Nullable;
+import org.apache.flink.util.ExceptionUtils;
 import org.junit.platform.engine.DiscoverySelector;
 import org.junit.platform.engine.TestExecutionResult;
 import org.junit.platform.engine.discovery.ClassNameFilter;
@@ -25,6 +26,7 @@ import org.junit.platform.launcher.core.LauncherFactory;
 /** Finds and runs the streaming suites in the test jar of Flink's planner. */
 final class Suites {
     private static final String PACKAGE = "org.apache.flink.table.planner.runtime.stream";
+    private static final String PLANNED = "Artificial Failure";
     private static final int ATTEMPTS = 3;
 
     /**
@@ -34,10 +36,14 @@ final class Suites {
      */
     record Run(String id, String method, String parameters, Set<Backend> used, @Nullable Throwable failure,
             List<String> taskFailures) {
-        /** The suites allow one restart and plan one failure, but two sources can each get to it first. */
+        /**
+         * The suites allow one restart and plan one failure, but two sources can each get to it first. That ends the
+         * job. A job that finishes with a wrong result is never repeated.
+         */
         boolean lostTheSourcesRace() {
-            return failure != null && taskFailures.size() > 1
-                    && taskFailures.stream().allMatch("java.lang.Exception: Artificial Failure"::equals);
+            return failure != null && ExceptionUtils.findThrowableWithMessage(failure, PLANNED).isPresent()
+                    && taskFailures.size() > 1
+                    && taskFailures.stream().allMatch(("java.lang.Exception: " + PLANNED)::equals);
         }
 
         /** The same for cases that differ only in the backend that they ask for. */

@@ -10,6 +10,7 @@ import org.apache.logging.log4j.LogManager;
 import org.apache.logging.log4j.core.LogEvent;
 import org.apache.logging.log4j.core.Logger;
 import org.apache.logging.log4j.core.appender.AbstractAppender;
+import org.apache.logging.log4j.core.config.Configurator;
 import org.apache.logging.log4j.core.config.Property;
 
 /** Hears why tasks have failed. A job reports only its last failure, which may be the one that its test has planned. */
@@ -22,10 +23,11 @@ final class TaskFailures extends AbstractAppender {
     private TaskFailures() {
         super("task failures", null, null, true, Property.EMPTY_ARRAY);
         start();
+        // A level that is set on the logger itself is lost when the garbage collector frees that.
+        Configurator.setLevel(Task.class, Level.WARN);
         Logger logger = (Logger) LogManager.getLogger(Task.class);
         logger.addAppender(this);
         logger.setAdditive(false);
-        logger.setLevel(Level.WARN);
     }
 
     @Override
