@@ -245,12 +245,15 @@ class Owners(JobTest):
             ("one for each offset", lambda: owner.batch().record_many("p", [6], self.counts.add_many_op([]))),
             ("key_group: ", lambda: owner.advance_op(owner.key_groups.stop)),
             ("Owner.owns", owner.batch().add(add, self.counts.add_op(other, 1)).commit),
-            ("to 5, the last record of an earlier batch", owner.batch().record("p", 5, add).commit),
             ("goes back from 5 to 4", owner.batch().record("p", 4, add).commit),
         ):
             with self.fails("invalid_argument", text, InvalidArgument):
                 call()
         with self.fails("position_mismatch", "reload", PositionMismatch):
+            owner.batch().record("p", 6, add).commit()
+        owner.reload()
+        owner.batch().record("p", 6).commit()
+        with self.fails("invalid_argument", "to 6, the last record of an earlier batch", InvalidArgument):
             owner.batch().record("p", 6, add).commit()
         self.assertEqual(self.counts.get_many([mine, other]), [1, None])
 
