@@ -1,91 +1,14 @@
 package cluster
 
 import (
-	"encoding/json"
-	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
-	"sync"
 
 	"github.com/keelstate/keelstate/broadcast/meta"
-	"github.com/keelstate/keelstate/cluster/internal/datadir"
 	"github.com/keelstate/keelstate/cluster/transport"
 	"github.com/keelstate/keelstate/internal/base"
 )
-
-// addressBook keeps the last known Raft addresses of the other nodes in the
-// file PEERS, so that a node finds its peers again before it has the metadata.
-// An address is a hint: the handshake proves who answers.
-type addressBook struct {
-	path string
-	// alone says that the file was read and lists nobody: all peers were removed.
-	alone bool
-	// atStart is what the file held. It can be newer than the metadata of a restarted node.
-	atStart map[base.NodeID]string
-	heard   heardAddresses
-	mu      sync.Mutex
-	m       map[base.NodeID]string
-}
-
-type peersFile struct {
-	Version int                    `json:"version"`
-	Peers   map[base.NodeID]string `json:"peers"`
-}
-
-func (b *addressBook) open(dir string) error {
-	b.path = filepath.Join(dir, "PEERS")
-	b.m = map[base.NodeID]string{}
-	raw, err := os.ReadFile(b.path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return fmt.Errorf("reading peers: %w", err)
-	}
-	var f peersFile
-	// A file that cannot be read costs only hints: gossip brings them again.
-	if json.Unmarshal(raw, &f) == nil && f.Version == 1 && f.Peers != nil {
-		b.m, b.atStart, b.alone = f.Peers, f.Peers, len(f.Peers) == 0
-	}
-	return nil
-}
-
-func (b *addressBook) get(n base.NodeID) (string, bool) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	a, ok := b.m[n]
-	return a, ok
-}
-
-func (b *addressBook) all() map[base.NodeID]string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return maps.Clone(b.m)
-}
-
-// learn adds and forgets addresses, and writes the file if anything is new.
-func (b *addressBook) learn(peers map[base.NodeID]string, forget ...base.NodeID) error {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	next := maps.Clone(b.m)
-	maps.Copy(next, peers)
-	for _, node := range forget {
-		delete(next, node)
-	}
-	if maps.Equal(next, b.m) {
-		return nil
-	}
-	b.m = next
-	raw, err := json.Marshal(peersFile{Version: 1, Peers: next})
-	if err != nil {
-		return err
-	}
-	return datadir.WriteFileDurably(b.path, raw)
-}
 
 // resolve gives the transport the address of a node: what gossip says now, else
 // the node itself, else the metadata, else the last one known.
@@ -100,7 +23,7 @@ func (n *Node) resolve(id base.NodeID) (string, bool) {
 			}
 		}
 	}
-	if addr, _ := n.heardAddr(id); addr != "" {
+	if addr, _ := n.addresses.Heard(id, n.recordedAddr(id)); addr != "" {
 		return addr, true
 	}
 	if v, err := n.metaView(); err == nil {
@@ -108,7 +31,14 @@ func (n *Node) resolve(id base.NodeID) (string, bool) {
 			return rec.RaftAddr, true
 		}
 	}
-	return n.addresses.get(id)
+	return n.addresses.Get(id)
+}
+
+func (n *Node) recordedAddr(node base.NodeID) string {
+	if rec := n.recordOf(node); rec != nil {
+		return rec.RaftAddr
+	}
+	return ""
 }
 
 // checkPeer checks who greets against the cluster's record (R4): a disk that is
@@ -138,16 +68,16 @@ func (n *Node) checkPeer(id transport.Identity) error {
 // over.
 func (n *Node) otherAddrs(id base.NodeID) []string {
 	var out []string
-	if _, relayed := n.heardAddr(id); relayed != "" {
+	if _, relayed := n.addresses.Heard(id, n.recordedAddr(id)); relayed != "" {
 		out = append(out, relayed)
 	}
 	if v, err := n.metaView(); err == nil && v.Node(id) != nil {
 		out = append(out, v.Node(id).RaftAddr)
 	}
-	if addr, ok := n.addresses.get(id); ok {
+	if addr, ok := n.addresses.Get(id); ok {
 		out = append(out, addr)
 	}
-	if addr, ok := n.addresses.atStart[id]; ok {
+	if addr, ok := n.addresses.AtStart(id); ok {
 		out = append(out, addr)
 	}
 	return out
@@ -164,7 +94,7 @@ func (n *Node) peers() []base.NodeID {
 			}
 		}
 	} else {
-		known := n.addresses.all()
+		known := n.addresses.All()
 		if n.opts.Gossip != nil {
 			for _, m := range n.opts.Gossip.Members() {
 				known[m.Node] = m.RaftAddr

@@ -9,8 +9,8 @@ import (
 
 	"github.com/keelstate/keelstate/broadcast"
 	"github.com/keelstate/keelstate/broadcast/meta"
-	"github.com/keelstate/keelstate/cluster/internal/ancestry"
 	"github.com/keelstate/keelstate/cluster/internal/system"
+	"github.com/keelstate/keelstate/cluster/internal/upgrade"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/failpoint"
 )
@@ -82,18 +82,18 @@ func (n *Node) admit(a admission, from base.NodeID) error {
 	case a.Disk != "" && a.Disk != n.Identity().Disk:
 		return fmt.Errorf("node %s has another data directory than when the operation started; run keelctl node replace %s: %w", a.Node, a.Node, base.ErrIdentity)
 	case a.Version > n.opts.MaxClusterVersion:
-		return errNewerVersion(a.Version, n.opts.MaxClusterVersion)
+		return upgrade.NewerVersion(a.Version, n.opts.MaxClusterVersion)
 	case have == a.Cluster:
 		return nil
 	case have != "":
 		return &base.Error{Cause: base.ErrAlreadyFounded, Field: "nodes", Ordinal: -1,
 			Hint: fmt.Sprintf("node %s belongs to cluster %s; give it an empty data directory, or leave it out", n.opts.NodeID, have)}
 	}
-	if err := n.addresses.learn(a.Peers); err != nil {
+	if err := n.addresses.Learn(a.Peers); err != nil {
 		return err
 	}
-	if a.Epoch != 0 { // peers that see this history refuse that of the name's earlier disk
-		if err := n.witness.book.Update(n.ctx, func(r *ancestry.Record) { r.Own.Epoch = a.Epoch }); err != nil {
+	if a.Epoch != 0 {
+		if err := n.witness.BeginEpoch(n.ctx, a.Epoch); err != nil {
 			return err
 		}
 	}

@@ -137,6 +137,10 @@ func (n *Node) topology() (*Topology, error) {
 	if err != nil {
 		return nil, err
 	}
+	return n.topologyOf(v)
+}
+
+func (n *Node) topologyOf(v *meta.View) (*Topology, error) {
 	c := v.Cluster()
 	if c == nil {
 		return nil, &base.Error{Cause: base.ErrNotReady, Ordinal: -1, RetryAfter: 100 * time.Millisecond,

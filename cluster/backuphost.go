@@ -43,6 +43,10 @@ func (h backupHost) Spawn(f func())                        { h.n.spawn(f) }
 func (h backupHost) Remove(path string) error              { return h.n.remover.Remove(path) }
 func (h backupHost) WallMs() uint64                        { return h.n.wallMs() }
 
+func (h backupHost) Call(ctx context.Context, node base.NodeID, method uint8, request []byte) ([]byte, error) {
+	return h.n.transport.Call(ctx, node, method, request)
+}
+
 func (h backupHost) Advance(ctx context.Context, s *system.System, op *meta.Operation, phase, problem string) error {
 	return h.n.advance(ctx, s, op, phase, problem)
 }

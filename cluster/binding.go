@@ -1,10 +1,10 @@
 package cluster
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/witness"
 	"github.com/keelstate/keelstate/internal/base"
 )
 
@@ -38,7 +38,7 @@ func (n *Node) followMembers(v *meta.View) {
 			peers[rec.ID] = rec.RaftAddr
 		}
 	}
-	if err := n.addresses.learn(peers, gone...); err != nil {
+	if err := n.addresses.Learn(peers, gone...); err != nil {
 		n.logger.Warn("keeping peer addresses", "error", err)
 	}
 	if len(gone) > 0 {
@@ -72,7 +72,7 @@ func (n *Node) noteRemoved() {
 	if n.removed.Swap(true) {
 		return
 	}
-	n.logger.Warn("the node stops serving", "reason", whyRemoved(n.opts.NodeID))
+	n.logger.Warn("the node stops serving", "reason", witness.WhyRemoved(n.opts.NodeID))
 	n.transport.Mute(true)
 	if err := n.changeIdentity(func(id *Identity) { id.Removed = true }); err != nil {
 		n.logger.Warn("recording the removal in the data directory", "error", err)
@@ -80,11 +80,8 @@ func (n *Node) noteRemoved() {
 	n.poke()
 }
 
-func whyRemoved(node base.NodeID) string {
-	return fmt.Sprintf("node %s was removed from the cluster; stop it, or start it on an empty data directory and run keelctl node add", node)
-}
-
 // removedError makes clients try another node. keelctl recognizes its field.
 func (n *Node) removedError() error {
-	return &base.Error{Cause: base.ErrShuttingDown, Field: "removed node " + string(n.opts.NodeID), Ordinal: -1, Hint: whyRemoved(n.opts.NodeID)}
+	return &base.Error{Cause: base.ErrShuttingDown, Field: "removed node " + string(n.opts.NodeID), Ordinal: -1,
+		Hint: witness.WhyRemoved(n.opts.NodeID)}
 }

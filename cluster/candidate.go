@@ -13,6 +13,7 @@ import (
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster/internal/backup"
 	"github.com/keelstate/keelstate/cluster/internal/rescale"
+	"github.com/keelstate/keelstate/cluster/internal/upgrade"
 	"github.com/keelstate/keelstate/cluster/transport"
 	"github.com/keelstate/keelstate/internal/base"
 )
@@ -23,15 +24,16 @@ const candidateTimeout = 3 * time.Second
 
 // candidate answers an admission that is a probe.
 type candidate struct {
-	Versions VersionRange `json:"versions"`
-	HasStore bool         `json:"hasStore,omitempty"`
-	StoreURI string       `json:"storeUri,omitempty"`
+	Versions upgrade.Range `json:"versions"`
+	HasStore bool          `json:"hasStore,omitempty"`
+	StoreURI string        `json:"storeUri,omitempty"`
 	// ObjectError is why the object named in the probe was not found.
 	ObjectError string `json:"objectError,omitempty"`
 }
 
 func (n *Node) describeCandidate(ctx context.Context, object string) candidate {
-	c := candidate{Versions: n.versions(), HasStore: n.opts.Objects != nil, StoreURI: strings.TrimSuffix(n.opts.ObjectsURI, "/")}
+	c := candidate{Versions: n.upgrade.Supports(), HasStore: n.opts.Objects != nil,
+		StoreURI: strings.TrimSuffix(n.opts.ObjectsURI, "/")}
 	if c.HasStore && object != "" {
 		ctx, cancel := context.WithTimeout(ctx, candidateTimeout*2/3)
 		defer cancel()
@@ -60,7 +62,7 @@ func (n *Node) checkCandidate(ctx context.Context, v *meta.View, facts *rescale.
 		return err
 	}
 	_, generation, _ := base.ReplicaID(n.system.Load().SystemReplica(want.Node)).Split()
-	want.Used = meta.NodeRejoin{Epoch: max(n.witness.book.Peer(want.Node).Epoch, n.wallMs()), SystemGeneration: generation}
+	want.Used = meta.NodeRejoin{Epoch: max(n.witness.Epoch(want.Node), n.wallMs()), SystemGeneration: generation}
 	want.Disk, err = n.probeCandidate(ctx, v, want.Node, want.RaftAddr)
 	return err
 }
@@ -106,7 +108,7 @@ func (n *Node) probeCandidate(ctx context.Context, v *meta.View, node base.NodeI
 		why = fmt.Sprintf("belongs to another cluster, %s; check the address, or start it on an empty data directory", id.Cluster)
 	case id.Engine != cluster.Engine:
 		why = fmt.Sprintf("runs engine %q; start it on an empty data directory with --engine %s", id.Engine, cluster.Engine)
-	case !c.Versions.has(v.Version()):
+	case !c.Versions.Has(v.Version()):
 		why = fmt.Sprintf("runs a build that does not support cluster version %d; upgrade it to the build of the other nodes", v.Version())
 	case own.HasStore && !c.HasStore:
 		why = fmt.Sprintf("has no object store; start it with --object-store %s", own.StoreURI)

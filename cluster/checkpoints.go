@@ -198,13 +198,6 @@ func (n *Node) VerifyCheckpoint(ctx context.Context, number uint64, quick bool, 
 	return found, err
 }
 
-// cancelReason is the error of a checkpoint that was cancelled.
-const cancelReason = "cancelled by an operator"
-
-func cancelled(c *meta.Checkpoint) bool {
-	return c.Phase == meta.CheckpointFailed && c.Error == cancelReason
-}
-
 // CancelCheckpoint ends a running checkpoint or savepoint as failed, and returns it. One
 // that has failed already stays as it is; a completed one is base.ErrConflict.
 func (n *Node) CancelCheckpoint(ctx context.Context, number uint64) (*CheckpointInfo, error) {
@@ -223,13 +216,13 @@ func (n *Node) CancelCheckpoint(ctx context.Context, number uint64) (*Checkpoint
 		default:
 			info = n.checkpointInfo(v, c, false)
 		}
-		return meta.FailCheckpointTxn(v, n.wallMs(), number, cancelReason)
+		return meta.FailCheckpointTxn(v, n.wallMs(), number, meta.CancelReason)
 	})
 	if err != nil {
 		return nil, err
 	}
 	if info.Running() {
-		info.Phase, info.Error, info.EndedMs = meta.CheckpointFailed, cancelReason, max(n.wallMs(), info.UpdatedMs)
+		info.Phase, info.Error, info.EndedMs = meta.CheckpointFailed, meta.CancelReason, max(n.wallMs(), info.UpdatedMs)
 	}
 	return &info, nil
 }

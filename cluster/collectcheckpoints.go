@@ -82,7 +82,7 @@ func (n *Node) collectCheckpoints(ch chan<- prometheus.Metric) {
 		meta.CheckpointFailed: 0, meta.CheckpointDeleting: 0}
 	for _, c := range v.Checkpoints() {
 		phases[c.Phase]++
-		if c.Phase == meta.CheckpointFailed && !cancelled(c) {
+		if c.Phase == meta.CheckpointFailed && !c.Cancelled() {
 			f.failed = c
 		}
 	}

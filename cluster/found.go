@@ -91,7 +91,7 @@ func (n *Node) initUntil(ctx context.Context, spec FoundSpec) (*FoundReply, erro
 		return nil, base.Invalid("nodes", fmt.Sprintf("the list does not name the node called, %s; call a listed node", n.opts.NodeID))
 	}
 	if n.Identity().Cluster == "" {
-		if err := n.addresses.learn(peers); err != nil {
+		if err := n.addresses.Learn(peers); err != nil {
 			return nil, err
 		}
 		if first := want.Nodes[0].ID; first != n.opts.NodeID {

@@ -75,7 +75,7 @@ func (n *Node) driveFounding(ctx context.Context, s *system.System, v *meta.View
 		if problem != "" {
 			return n.advance(ctx, s, op, meta.PhaseFoundAdmit, problem)
 		}
-		if err := n.chooseFirstVersion(ctx); err != nil {
+		if err := n.upgrade.ChooseFirst(ctx); err != nil {
 			return n.advance(ctx, s, op, meta.PhaseFoundAdmit, err.Error())
 		}
 		failpoint.Hit("cluster.found.all-admitted")

@@ -15,6 +15,7 @@ import (
 
 	"github.com/keelstate/keelstate/cluster/internal/ancestry"
 	"github.com/keelstate/keelstate/cluster/internal/datadir"
+	"github.com/keelstate/keelstate/cluster/internal/upgrade"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/failpoint"
 )
@@ -165,7 +166,7 @@ func parseIdentity(raw []byte) (*Identity, error) {
 		return nil, fmt.Errorf("parsing: %v: %w", err, base.ErrCorrupt)
 	}
 	if v.Version > formatVersion {
-		return nil, errNewerVersion(v.Version, formatVersion)
+		return nil, upgrade.NewerVersion(v.Version, formatVersion)
 	}
 	if v.Version < identityVersion {
 		return nil, fmt.Errorf("version %d: %w", v.Version, base.ErrFormatVersion)

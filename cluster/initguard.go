@@ -13,6 +13,7 @@ import (
 
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster/internal/system"
+	"github.com/keelstate/keelstate/cluster/internal/witness"
 	"github.com/keelstate/keelstate/cluster/transport"
 	"github.com/keelstate/keelstate/internal/base"
 )
@@ -100,7 +101,7 @@ func (n *Node) silentPeers(ctx context.Context, listed map[base.NodeID]string) (
 			}
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, witness.ProbeTimeout)
 	defer cancel()
 	nodes := slices.Sorted(maps.Keys(ask))
 	clusters, errs := make([]base.ClusterID, len(nodes)), make([]error, len(nodes))

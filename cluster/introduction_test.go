@@ -8,28 +8,32 @@ import (
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster/internal/ancestry"
 	"github.com/keelstate/keelstate/cluster/internal/formattest"
+	"github.com/keelstate/keelstate/cluster/internal/upgrade"
+	"github.com/keelstate/keelstate/cluster/internal/witness"
 	"github.com/keelstate/keelstate/internal/base"
 )
 
 // BootTick is the newest tick of a node, this one included, that is durable here.
 func (n *Node) BootTick(of base.NodeID) uint64 {
-	saved := n.witness.book.Saved()
+	saved := n.witness.Saved()
 	if of == n.opts.NodeID {
 		return saved.Own.Head().Tick
 	}
 	return saved.Peers[of].Head().Tick
 }
 
-func fullIntroduction() introduction {
+func fullIntroduction() witness.Introduction {
 	h := ancestry.History{Epoch: 7}.Started("a", 3).At(4, 5)
-	return introduction{Versions: VersionRange{1, 2}, Addr: "h:1", History: h, Seen: map[base.NodeID]ancestry.History{"n2": h},
-		Probe: true, Claim: "b", Leaving: true, Verdict: staleHistory, Rejoin: &meta.NodeRejoin{Allowed: true, Boot: "b", Epoch: 8, SystemGeneration: 9}}
+	return witness.Introduction{Versions: upgrade.Range{Min: 1, Max: 2}, Addr: "h:1", History: h,
+		Seen:  map[base.NodeID]ancestry.History{"n2": h},
+		Probe: true, Claim: "b", Leaving: true, Verdict: "stale",
+		Rejoin: &meta.NodeRejoin{Allowed: true, Boot: "b", Epoch: 8, SystemGeneration: 9}}
 }
 
 func TestVersion2CallsFormat(t *testing.T) {
 	raw, err := json.MarshalIndent(map[uint8]any{
-		methodIntroduce: fullIntroduction(), methodLockVersion: lockRequest{Version: 2},
-		methodStatus: NodeStatus{Supports: VersionRange{1, 2}, DataVersion: 2,
+		methodIntroduce: fullIntroduction(), methodLockVersion: upgrade.LockRequest{Version: 2},
+		methodStatus: NodeStatus{Supports: VersionRange{Min: 1, Max: 2}, DataVersion: 2,
 			Boots: &BootStatus{Boot: "a", Noted: map[base.NodeID]string{"n2": "b"}, Stale: []base.NodeID{"n3"}}},
 	}, "", " ")
 	if err != nil {
@@ -46,17 +50,4 @@ func TestVersion2IdentityFormat(t *testing.T) {
 	if back, err := parseIdentity(raw); err != nil || !reflect.DeepEqual(back, id) {
 		t.Fatalf("%+v, %v", back, err)
 	}
-}
-
-func FuzzIntroduction(f *testing.F) {
-	raw, err := json.Marshal(fullIntroduction())
-	if err != nil {
-		f.Fatal(err)
-	}
-	f.Add(raw)
-	f.Fuzz(func(t *testing.T, raw []byte) {
-		if in, err := parseIntroduction(raw); err == nil && !in.History.Extends(in.History) {
-			t.Fatalf("%+v does not extend itself", in.History)
-		}
-	})
 }

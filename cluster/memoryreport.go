@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/overview"
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/store/accel"
@@ -42,9 +43,10 @@ func (n *Node) Memory(ctx context.Context, only base.NodeID, byShard bool) (all 
 	if len(requests) == 0 {
 		return nil, fmt.Errorf("node %q is not a member; see `keelctl node list`: %w", only, base.ErrNotFound)
 	}
-	callEach(ctx, n, methodMemory, requests, func(node base.NodeID, usage []memory.Usage, err error) {
+	take := func(node base.NodeID, usage []memory.Usage, err error) {
 		all = append(all, NodeMemory{node, usage, err})
-	})
+	}
+	overview.CallEach(ctx, n.transport, methodMemory, requests, take)
 	slices.SortFunc(all, func(a, b NodeMemory) int { return cmp.Compare(a.Node, b.Node) })
 	return all, nil
 }

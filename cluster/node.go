@@ -12,15 +12,19 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/keelstate/keelstate/cluster/internal/addrbook"
 	"github.com/keelstate/keelstate/cluster/internal/backup"
 	"github.com/keelstate/keelstate/cluster/internal/disk"
 	"github.com/keelstate/keelstate/cluster/internal/fileguard"
 	"github.com/keelstate/keelstate/cluster/internal/metrics"
+	"github.com/keelstate/keelstate/cluster/internal/overview"
 	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
 	"github.com/keelstate/keelstate/cluster/internal/recovery"
 	"github.com/keelstate/keelstate/cluster/internal/replica"
 	"github.com/keelstate/keelstate/cluster/internal/rescale/driver"
 	"github.com/keelstate/keelstate/cluster/internal/system"
+	"github.com/keelstate/keelstate/cluster/internal/upgrade"
+	"github.com/keelstate/keelstate/cluster/internal/witness"
 	"github.com/keelstate/keelstate/cluster/raftlog"
 	"github.com/keelstate/keelstate/cluster/transport"
 	"github.com/keelstate/keelstate/internal/base"
@@ -65,19 +69,13 @@ type Node struct {
 	quotas    *quota.Manager
 	rescales  *driver.Driver
 	restores  restorePlans
-	addresses addressBook
+	addresses addrbook.Book
 	caller    lastCaller
 	leaders   leaderTable
 	remover   *disk.Remover
-	witness   *witness
-	timeline  clusterActivity
-	usage     usageCache
-	// seal is how far the Raft log must reach when it is opened.
-	seal raftlog.Seal
-	// knowsPeers says that the boot history was read, so that it lists every peer the node has met.
-	knowsPeers bool
-	// followedVersion is the cluster version last acted on; owned by reconcileLoop.
-	followedVersion int
+	witness   *witness.Witness
+	upgrade   *upgrade.Manager
+	overview  *overview.Builder
 
 	mu struct {
 		sync.Mutex
@@ -110,6 +108,7 @@ func New(o Options) (*Node, error) {
 	n.mu.rejoins = map[base.NodeID]uint64{}
 	n.changes.init()
 	n.leaders.init()
+	n.upgrade = n.newUpgrade()
 	n.backup = n.newBackup()
 	n.recovery = n.newRecovery()
 	n.rescales = n.newRescales()
@@ -126,7 +125,7 @@ func New(o Options) (*Node, error) {
 	if err := n.openDir(); err != nil {
 		return nil, err
 	}
-	if err := n.loadBoots(); err != nil {
+	if err := n.loadWitness(); err != nil {
 		return nil, err
 	}
 	var err error
@@ -138,6 +137,7 @@ func New(o Options) (*Node, error) {
 			return nil, fmt.Errorf("registering metrics: %w", err)
 		}
 	}
+	n.overview = overview.New(overviewHost{replicaHost{backupHost{n}}}, n.metrics.Activity)
 	if err := n.openTransport(); err != nil {
 		return nil, err
 	}
@@ -176,13 +176,13 @@ func (n *Node) openDir() error {
 		return err
 	}
 	if id.Version > n.opts.MaxClusterVersion {
-		return errNewerVersion(id.Version, n.opts.MaxClusterVersion)
+		return upgrade.NewerVersion(id.Version, n.opts.MaxClusterVersion)
 	}
 	n.mu.identity = *id
 	if n.remover, err = disk.NewRemover(filepath.Join(n.opts.DataDir, disk.RemovedDir), n.logger, n.disk.Low.Load); err != nil {
 		return err
 	}
-	return n.addresses.open(n.opts.DataDir)
+	return n.addresses.Open(n.opts.DataDir)
 }
 
 // Start listens, and starts the replicas of a node that belongs to a cluster.
@@ -196,7 +196,7 @@ func (n *Node) Start() error {
 			return err
 		}
 	}
-	n.spawn(n.witness.run)
+	n.spawn(func() { n.witness.Run(n.ctx) })
 	n.spawn(n.reconcileLoop)
 	n.spawn(n.checkLoop)
 	n.spawn(n.disk.Run)
@@ -331,7 +331,7 @@ func (n *Node) Close() error {
 		errs = append(errs, s.Group.Close())
 		s.Store.Close()
 	}
-	n.witness.leave()
+	n.witness.Leave()
 	errs = append(errs, lost, n.transport.Close(), n.closeFiles(true))
 	return errors.Join(errs...)
 }
@@ -358,7 +358,7 @@ func (n *Node) closeFiles(booted bool) error {
 		errs = append(errs, n.log.Close())
 	}
 	if booted {
-		n.sealLog()
+		n.witness.SealLog()
 	}
 	if n.files != nil {
 		errs = append(errs, n.files.Close())

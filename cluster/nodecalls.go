@@ -3,9 +3,11 @@ package cluster
 import (
 	"encoding/json"
 
+	"github.com/keelstate/keelstate/cluster/internal/overview"
 	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
 	"github.com/keelstate/keelstate/cluster/internal/replica"
 	"github.com/keelstate/keelstate/cluster/internal/system"
+	"github.com/keelstate/keelstate/cluster/internal/upgrade"
 	"github.com/keelstate/keelstate/cluster/transport"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/store/memory"
@@ -29,14 +31,14 @@ const (
 	methodScrub         = uint8(13)
 	methodProgress      = uint8(14)
 	methodIntroduce     = transport.MethodIntroduce
-	methodLockVersion   = uint8(16)
+	methodLockVersion   = upgrade.MethodLock
 	methodNonKeyed      = system.MethodNonKeyed
 	methodExpiry        = uint8(18)
 	methodRescale       = uint8(19)
 	methodReadIndex     = replica.MethodReadIndex
 	methodExplain       = uint8(24)
-	methodActivity      = uint8(25)
-	methodUsage         = uint8(26)
+	methodActivity      = overview.MethodActivity
+	methodUsage         = overview.MethodUsage
 	methodMemory        = uint8(29)
 	methodRecovery      = uint8(32)
 	methodQuota         = uint8(33)
@@ -96,15 +98,15 @@ func (n *Node) openTransport() error {
 	t.HandlePoll(n.answerPoll)
 	t.ServeFiles(n.serveFile)
 	t.Handle(methodAdmission, n.serveAdmission)
-	t.Handle(methodIntroduce, n.witness.serve)
-	t.Handle(methodLockVersion, n.serveLockVersion)
+	t.Handle(methodIntroduce, n.witness.Serve)
+	t.Handle(methodLockVersion, n.upgrade.Serve)
 	t.Handle(methodRescale, n.serveRescale)
 	t.Handle(methodRecovery, n.recovery.Serve)
 	t.Handle(methodQuota, n.quotas.Serve)
 	t.Handle(methodMemory, n.serveMemory)
 	t.Handle(methodExplain, n.serveExplain)
-	t.Handle(methodActivity, n.serveActivity)
-	t.Handle(methodUsage, n.serveUsage)
+	t.Handle(methodActivity, n.overview.ServeActivity)
+	t.Handle(methodUsage, n.overview.ServeUsage)
 	n.serveAdmin()
 	n.handleForwarded()
 	return nil

@@ -3,23 +3,50 @@ package cluster
 import (
 	"errors"
 	"fmt"
-	"math"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"github.com/keelstate/keelstate/cluster/internal/lostlog"
+	"github.com/keelstate/keelstate/cluster/internal/witness"
 	"github.com/keelstate/keelstate/cluster/raftlog"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/failpoint"
 	"github.com/keelstate/keelstate/internal/store/memory"
 )
 
-// bootGroup is the reserved part of the Raft log that counts the node's starts.
-const (
-	bootGroup base.GroupID = math.MaxUint64
-	bootKey                = "Boots"
-)
+// bootKey, in witness.BootGroup of the Raft log, counts the node's starts.
+const bootKey = "Boots"
+
+// boot opens the Raft log and records this start, unless a peer knows the directory
+// to be stale.
+func (n *Node) boot() error {
+	start, err := n.witness.Ask(n.ctx, randomID())
+	if err == nil && start.Rejoin != nil {
+		err = n.discardLog(start.Rejoin.SystemGeneration)
+	}
+	if err != nil {
+		return err
+	}
+	if err := n.openLog(); err != nil {
+		return err
+	}
+	history, err := n.witness.Record(n.ctx, start, n.log)
+	if err != nil {
+		return err
+	}
+	return n.changeIdentity(func(id *Identity) { id.History = history })
+}
+
+// discardLog sets a stale log aside, so that the node rejoins with at least that generation.
+func (n *Node) discardLog(generation uint64) error {
+	id := &n.mu.identity
+	id.SystemGeneration = max(id.SystemGeneration, generation-1) // forgetLog adds one
+	dir := filepath.Join(n.opts.DataDir, "raftlog")
+	if lost, err := lostlog.IsGone(n.opts.Log.FS, dir); err != nil || !lost {
+		return n.keepLogAside(dir, ErrStaleDirectory)
+	}
+	return n.forgetLog()
+}
 
 // openLog opens the Raft log and decides whether it is the one that this node's
 // promises are in. A log that is damaged, or older than the promises, is kept
@@ -36,7 +63,7 @@ func (n *Node) openLog() error {
 		return err
 	}
 	log, boots, err := n.tryLog(dir, opts)
-	if refusal := n.refuseWithoutPeers(err); refusal != nil {
+	if refusal := n.witness.RefuseWithoutPeers(err); refusal != nil {
 		return refusal
 	}
 	if errors.Is(err, base.ErrCorrupt) || errors.Is(err, base.ErrDamaged) {
@@ -53,8 +80,8 @@ func (n *Node) openLog() error {
 	// The log counts first: a crash between leaves it ahead, never behind.
 	boots = max(boots, id.Boots) + 1
 	failpoint.Hit("cluster.boot.before-count")
-	g := log.Group(bootGroup)
-	if err := errors.Join(log.CreateGroup(bootGroup, 1), g.SetUint64([]byte(bootKey), boots)); err != nil {
+	g := log.Group(witness.BootGroup)
+	if err := errors.Join(log.CreateGroup(witness.BootGroup, 1), g.SetUint64([]byte(bootKey), boots)); err != nil {
 		return fmt.Errorf("counting the start in the raft log: %w", err)
 	}
 	failpoint.Hit("cluster.boot.log-counted")
@@ -88,7 +115,7 @@ func (n *Node) expectNewLog(dir string) error {
 	if gone, err := lostlog.IsGone(n.opts.Log.FS, dir); err != nil || !gone {
 		return err
 	}
-	if refusal := n.refuseWithoutPeers(lostlog.ErrGone); refusal != nil {
+	if refusal := n.witness.RefuseWithoutPeers(lostlog.ErrGone); refusal != nil {
 		return refusal
 	}
 	n.logger.Error("this node's raft log is gone; every replica is rebuilt from its peers")
@@ -110,8 +137,8 @@ func (n *Node) forgetLog() error {
 // tryLog opens the log and checks that it is this node's, and not older than
 // the node remembers.
 func (n *Node) tryLog(dir string, opts raftlog.Options) (*raftlog.Log, uint64, error) {
-	if n.seal.Log == n.mu.identity.RaftLog {
-		opts.Seal = n.seal
+	if seal := n.witness.Seal(); seal.Log == n.mu.identity.RaftLog {
+		opts.Seal = seal
 	}
 	if opts.CacheBytes == 0 {
 		opts.CacheBytes = int(n.opts.Memory.Limit(memory.LogCache))
@@ -121,12 +148,12 @@ func (n *Node) tryLog(dir string, opts raftlog.Options) (*raftlog.Log, uint64, e
 		return nil, 0, fmt.Errorf("opening the raft log: %w", err)
 	}
 	id := n.mu.identity
-	boots, err := log.Group(bootGroup).GetUint64([]byte(bootKey))
+	boots, err := log.Group(witness.BootGroup).GetUint64([]byte(bootKey))
 	if err != nil && err.Error() != base.ErrNotFound.Error() {
 		return nil, 0, errors.Join(fmt.Errorf("reading the raft log: %w", err), log.Close())
 	}
 	switch {
-	case id.RaftLog == "" && !holdsGroups(log):
+	case id.RaftLog == "" && !witness.HoldsGroups(log):
 		// A new log, whose making a crash may have cut short.
 	case id.RaftLog != "" && id.RaftLog != log.ID():
 		err = &base.Error{Cause: base.ErrIdentity, Field: "data-dir", Ordinal: -1, Hint: fmt.Sprintf(
@@ -137,9 +164,4 @@ func (n *Node) tryLog(dir string, opts raftlog.Options) (*raftlog.Log, uint64, e
 		return nil, 0, errors.Join(err, log.Close())
 	}
 	return log, boots, nil
-}
-
-// holdsGroups says whether promises of any replica are in the log.
-func holdsGroups(log *raftlog.Log) bool {
-	return slices.ContainsFunc(log.Groups(), func(g raftlog.GroupState) bool { return g.ID != bootGroup })
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/keelstate/keelstate/cluster/internal/datadir"
+	"github.com/keelstate/keelstate/cluster/internal/witness"
 	"github.com/keelstate/keelstate/cluster/raftlog"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/vfs"
@@ -78,7 +79,7 @@ func (k *logKit) setBoots(boots uint64) {
 	k.t.Helper()
 	l, err := raftlog.Open(k.raftlog(), raftlog.Options{})
 	if err == nil {
-		err = errors.Join(l.Group(bootGroup).SetUint64([]byte(bootKey), boots), l.Close())
+		err = errors.Join(l.Group(witness.BootGroup).SetUint64([]byte(bootKey), boots), l.Close())
 	}
 	if err != nil {
 		k.t.Fatal(err)
@@ -112,10 +113,10 @@ func (k *logKit) newLog(steps int) {
 	}
 	l, err := raftlog.Open(k.raftlog(), raftlog.Options{})
 	if err == nil && steps >= 2 {
-		err = l.CreateGroup(bootGroup, 1)
+		err = l.CreateGroup(witness.BootGroup, 1)
 	}
 	if err == nil && steps >= 3 {
-		err = l.Group(bootGroup).SetUint64([]byte(bootKey), logKitBoots+1)
+		err = l.Group(witness.BootGroup).SetUint64([]byte(bootKey), logKitBoots+1)
 	}
 	if err = errors.Join(err, l.Close()); err != nil {
 		k.t.Fatal(err)
@@ -162,7 +163,7 @@ func TestOldRaftLogIsNeverFollowedWhereverItsExchangeStops(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer k.close(n)
-			if holdsGroups(n.log) {
+			if witness.HoldsGroups(n.log) {
 				t.Error("the old log is followed")
 			}
 			id, err := openIdentity(k.dir, "n1", "mem")
@@ -214,7 +215,7 @@ func TestRaftLogThatCannotBeKeptAsideStopsTheNode(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer k.close(n)
-			if id := n.mu.identity; !id.Rejoin || id.SystemGeneration != 2 || holdsGroups(n.log) {
+			if id := n.mu.identity; !id.Rejoin || id.SystemGeneration != 2 || witness.HoldsGroups(n.log) {
 				t.Fatalf("after the log was taken away: %+v", id)
 			}
 		})
@@ -231,7 +232,7 @@ func TestNewestRaftLogIsFollowed(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if id := n.mu.identity; id.Rejoin || id.Boots != boots+1 || !holdsGroups(n.log) || k.asides() != 0 {
+		if id := n.mu.identity; id.Rejoin || id.Boots != boots+1 || !witness.HoldsGroups(n.log) || k.asides() != 0 {
 			t.Errorf("%d starts counted: %+v", boots, id)
 		}
 		k.close(n)

@@ -29,7 +29,7 @@ func (n *Node) reconcileLoop() {
 }
 
 func (n *Node) reconcile(v *meta.View) {
-	n.followVersion(v)
+	n.upgrade.Follow(v)
 	if !n.ownsName(v) {
 		return
 	}
@@ -203,7 +203,7 @@ func (n *Node) checkLoop() {
 		}
 		s := n.system.Load()
 		n.renewOwnRecord(s, v)
-		n.withdrawRejoin(s, v)
+		n.witness.WithdrawRejoin(n.ctx, s, v)
 		if _, err := s.Leading(); err == nil {
 			n.leadSystem(s, v)
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster/internal/recovery"
 	"github.com/keelstate/keelstate/cluster/internal/replica"
+	"github.com/keelstate/keelstate/cluster/internal/witness"
 	"github.com/keelstate/keelstate/internal/base"
 )
 
@@ -30,7 +31,7 @@ func (h recoveryHost) Copies(ctx context.Context) (copies []recovery.Copy, probl
 		}
 	}
 	for _, st := range n.log.Groups() {
-		if st.Tombstoned || st.ID == base.SystemGroup || st.ID == bootGroup || h.isBeingBuilt(v, st.ID) {
+		if st.Tombstoned || st.ID == base.SystemGroup || st.ID == witness.BootGroup || h.isBeingBuilt(v, st.ID) {
 			continue
 		}
 		var found []recovery.Copy

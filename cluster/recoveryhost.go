@@ -31,7 +31,7 @@ func (n *Node) newRecovery() *recovery.Manager {
 // recoveryHost implements recovery.Node.
 type recoveryHost struct{ backupHost }
 
-func (h recoveryHost) LockVersion(version int) error { return h.n.lockVersion(version) }
+func (h recoveryHost) LockVersion(version int) error { return h.n.upgrade.Lock(version) }
 func (h recoveryHost) NewBirth() base.Birth          { return randomBirth() }
 
 func (h recoveryHost) Call(ctx context.Context, node base.NodeID, msg []byte) ([]byte, error) {

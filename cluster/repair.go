@@ -169,6 +169,35 @@ func (n *Node) isSystemMember() bool {
 	return slices.ContainsFunc(f.Configuration().Servers, func(srv raft.Server) bool { return srv.ID == raft.ServerID(s.Replica) })
 }
 
+// finishRejoin ends the return of a node that lost its log. IDENTITY may be too old to
+// list every replica that the node had, so all that the cluster records for it count
+// as having existed, and those without a log get new ids (R3).
+func (n *Node) finishRejoin() error {
+	v, err := n.system.Load().Sync(n.ctx)
+	if err != nil {
+		return err
+	}
+	err = n.changeIdentity(func(id *Identity) {
+		id.Rejoin = false
+		if founding(v) {
+			return // first replicas have no peers to be rebuilt from
+		}
+		if id.Replicas == nil {
+			id.Replicas = map[base.GroupID]uint64{}
+		}
+		for _, rec := range v.Shards() {
+			if self := rec.On(id.Node); self != nil {
+				id.Replicas[rec.ID] = max(id.Replicas[rec.ID], self.Generation)
+			}
+		}
+	})
+	if err != nil {
+		n.fatal(err)
+	}
+	n.poke()
+	return err
+}
+
 // serveRejoin notes the new generation at the system leader, which exchanges the
 // member in its next look; elsewhere it passes the request on.
 func (n *Node) serveRejoin(ctx context.Context, from base.NodeID, req []byte) ([]byte, error) {

@@ -89,7 +89,7 @@ func (n *Node) AbortOperation(ctx context.Context, id uint64, dryRun bool) error
 
 // survey asks all nodes for what plans depend on.
 func (n *Node) survey(ctx context.Context) (*rescale.Facts, error) {
-	status, err := n.askNodes(ctx)
+	status, _, err := n.askNodes(ctx)
 	if err != nil {
 		return nil, err
 	}

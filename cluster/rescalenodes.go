@@ -13,6 +13,9 @@ import (
 	"github.com/keelstate/keelstate/internal/base"
 )
 
+// admissionPause lies between two attempts to admit a node.
+const admissionPause = 100 * time.Millisecond
+
 // changeNode is the system leader's part in a node's joining or leaving, and in a change of its voters.
 func (n *Node) changeNode(v *meta.View, q rescale.Request) error {
 	ctx, cancel := context.WithTimeout(n.ctx, rescale.Timeout(n.opts.ElectionTimeout))
@@ -52,7 +55,7 @@ func (n *Node) admitBound(ctx context.Context, s *system.System, v *meta.View, r
 		select {
 		case <-ctx.Done():
 			return err
-		case <-time.After(probePause):
+		case <-time.After(admissionPause):
 		}
 	}
 }

@@ -9,24 +9,27 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/health"
 	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
 	"github.com/keelstate/keelstate/cluster/internal/replica"
-	"github.com/keelstate/keelstate/cluster/internal/system"
+	"github.com/keelstate/keelstate/cluster/internal/upgrade"
+	"github.com/keelstate/keelstate/cluster/internal/witness"
 	"github.com/keelstate/keelstate/internal/base"
-	"github.com/keelstate/keelstate/internal/console"
 )
 
-// What a node and its cluster say about themselves: status, readiness, liveness,
-// and the problems that an operator should see.
+// What a node and its cluster say about themselves: status, readiness and liveness.
 
 // NodeStatus is what this node says about itself.
 func (n *Node) NodeStatus(context.Context) (*NodeStatus, error) {
 	id := n.Identity()
 	st := &NodeStatus{Cluster: id.Cluster, Version: Version, Engine: id.Engine, Uptime: time.Since(n.started),
 		Node: NodeInfo{ID: id.Node, RaftAddr: n.RaftAddr(), GRPCAddr: n.opts.GRPCAddr, HTTPAddr: n.opts.HTTPAddr, Zone: n.opts.Zone, Alive: true}}
-	st.Supports, st.DataVersion, st.Boots = n.versions(), id.Version, n.witness.status()
-	st.Resources, st.HeardAgo = n.resources(), n.witness.heardAgo()
+	st.Supports, st.DataVersion = VersionRange(n.upgrade.Supports()), id.Version
+	st.Boots = (*BootStatus)(n.witness.Status())
+	st.Resources, st.HeardAgo = n.resources(), n.witness.HeardAgo()
 	st.Ready, st.NotReadyReason = n.readiness(false)
 	if v, err := n.metaView(); err == nil {
 		st.Revision = v.Revision()
@@ -68,7 +71,7 @@ func (n *Node) readiness(exceptArriving bool) (bool, string) {
 	draining, closed := n.mu.draining, n.mu.closed
 	n.mu.Unlock()
 	if n.Removed() {
-		return false, whyRemoved(n.opts.NodeID)
+		return false, witness.WhyRemoved(n.opts.NodeID)
 	}
 	if draining || closed {
 		return false, "the node is draining"
@@ -125,46 +128,24 @@ func (n *Node) Live() error {
 
 // Status asks every node of the cluster; those that do not answer are named.
 func (n *Node) Status(ctx context.Context) (*ClusterStatus, error) {
-	st, _, err := n.diagnose(ctx)
-	return st, err
+	st, survey, err := n.askNodes(ctx)
+	if err != nil {
+		return nil, err
+	}
+	d := survey.Diagnose()
+	st.Problems, st.Warnings, st.LostQuorum, st.DownFor = d.Problems, d.Warnings, d.LostQuorum, survey.SilentFor()
+	return st, nil
 }
 
-// diagnose returns the status, and what the console cannot conclude from its nodes and groups.
-func (n *Node) diagnose(ctx context.Context) (*ClusterStatus, []console.Problem, error) {
-	st, err := n.askNodes(ctx)
-	if err != nil {
-		return nil, nil, err
-	}
+// askNodes returns a status without conclusions, and the same as a survey.
+func (n *Node) askNodes(ctx context.Context) (*ClusterStatus, *health.Survey, error) {
 	v, err := n.metaView()
 	if err != nil {
 		return nil, nil, err
 	}
-	d := diagnosis{ClusterStatus: st, v: v, system: n.systemAsShard(), nowMs: n.wallMs()}
-	var leaderless []string
-	leaderless, st.LostQuorum = d.leaderless()
-	others := slices.Concat(n.missingSystemVoters(st), bootProblems(st), n.rollbackProblems())
-	st.DownFor = silentFor(st)
-	st.Problems = slices.Concat(nodeProblems(st), leaderless, missingVoters(st), others)
-	found := d.findings()
-	for _, p := range found {
-		if p.Warning {
-			st.Warnings = append(st.Warnings, sentence(p))
-		} else {
-			st.Problems = append(st.Problems, sentence(p))
-		}
-	}
-	var shown []console.Problem
-	for _, text := range others {
-		shown = append(shown, console.Problem{Title: "The cluster needs attention", Cause: text})
-	}
-	return st, append(shown, found...), nil
-}
-
-// askNodes returns a status without conclusions.
-func (n *Node) askNodes(ctx context.Context) (*ClusterStatus, error) {
-	t, err := n.topology()
+	t, err := n.topologyOf(v)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	out := &ClusterStatus{Topology: t, Unreachable: map[base.NodeID]string{}}
 	var mu sync.Mutex
@@ -190,96 +171,26 @@ func (n *Node) askNodes(ctx context.Context) (*ClusterStatus, error) {
 	}
 	wg.Wait()
 	slices.SortFunc(out.Nodes, func(a, b NodeStatus) int { return strings.Compare(string(a.Node.ID), string(b.Node.ID)) })
-	return out, nil
+	return out, n.surveyOf(v, out), nil
 }
 
-// rollbackProblems says that the cluster is being rolled back, and what holds that
-// up: writes may be refused meanwhile.
-func (n *Node) rollbackProblems() []string {
-	v, err := n.metaView()
-	if err != nil {
-		return nil
+func (n *Node) surveyOf(v *meta.View, st *ClusterStatus) *health.Survey {
+	s := &health.Survey{View: v, System: health.Group{ID: base.SystemGroup}, Unreachable: st.Unreachable,
+		AnsweredBy: n.opts.NodeID, NowMs: n.wallMs()}
+	for _, srv := range n.system.Load().Raft.GetConfiguration().Configuration().Servers {
+		member := health.Replica{Node: base.NodeID(srv.Address), Voter: srv.Suffrage == raft.Voter}
+		s.System.Replicas = append(s.System.Replicas, member)
 	}
-	r := v.RunningRollback()
-	if r == nil {
-		return nil
-	}
-	out := []string{fmt.Sprintf("operation %d is rolling the cluster back to checkpoint %d, in the phase %s", r.ID, r.Checkpoint, r.Phase)}
-	for _, s := range v.RollbackShards(r.ID) {
-		if s.Problem != "" {
-			out = append(out, fmt.Sprintf("shard %s waits with the rollback: %s", s.Group, s.Problem))
-		}
-	}
-	return out
-}
-
-func nodeProblems(s *ClusterStatus) []string {
-	var out []string
-	for _, node := range s.Topology.Nodes {
-		if why, gone := s.Unreachable[node.ID]; gone {
-			text := fmt.Sprintf("node %s cannot be reached: %s", node.ID, why)
-			if s.LostQuorum != "" { // node replace needs a quorum
-				text, _, _ = strings.Cut(text, "; start it")
-			} else if !strings.Contains(why, "keelctl") {
-				text += fmt.Sprintf("; start it, or, if its disk is lost, start it empty and run: keelctl node replace %s", node.ID)
-			}
-			out = append(out, text)
-		}
-	}
-	for _, ns := range s.Nodes {
-		if !ns.Ready {
-			out = append(out, fmt.Sprintf("node %s is not ready: %s", ns.Node.ID, ns.NotReadyReason))
-		}
+	for _, ns := range st.Nodes {
+		node := health.Node{ID: ns.Node.ID, Build: ns.Version, Uptime: ns.Uptime, Ready: ns.Ready,
+			NotReadyReason: ns.NotReadyReason, Supports: upgrade.Range(ns.Supports), HeardAgo: ns.HeardAgo,
+			Boots: (*witness.Status)(ns.Boots), Resources: health.Resources(ns.Resources)}
 		for _, g := range ns.Groups {
-			if g.Damage != "" {
-				out = append(out, fmt.Sprintf("replica %s of %s is damaged: %s", g.Replica, g.Group, g.Damage))
-			} else if g.DamageFound {
-				out = append(out, fmt.Sprintf("replica %s of %s: a scrub found damage, the log of the node says which; it is rebuilt as soon as the other replicas are a quorum", g.Replica, g.Group))
-			}
+			node.Groups = append(node.Groups, replica.GroupStatus(g))
 		}
+		s.Nodes = append(s.Nodes, node)
 	}
-	return out
-}
-
-// missingVoters names the replicas that should vote and do not yet: while one is
-// rebuilt, its group survives no further loss, so the cluster is not healthy.
-func missingVoters(s *ClusterStatus) []string {
-	shouldVote := map[base.ReplicaID]map[base.GroupID]bool{}
-	for _, sh := range s.Topology.Shards {
-		for _, r := range sh.Replicas {
-			if shouldVote[r.Replica] == nil {
-				shouldVote[r.Replica] = map[base.GroupID]bool{}
-			}
-			shouldVote[r.Replica][sh.ID] = r.Voter
-		}
-	}
-	var out []string
-	for _, ns := range s.Nodes {
-		for _, g := range ns.Groups {
-			if !g.Voter && g.Damage == "" && shouldVote[g.Replica][g.Group] {
-				out = append(out, fmt.Sprintf("replica %s of %s is no voter yet: it is being rebuilt", g.Replica, g.Group))
-			}
-		}
-	}
-	return out
-}
-
-// missingSystemVoters reports a lack of voters that unreachable nodes do not explain.
-func (n *Node) missingSystemVoters(s *ClusterStatus) []string {
-	v, err := n.metaView()
-	if err != nil {
-		return nil
-	}
-	voters := 0
-	for _, ns := range s.Nodes {
-		if slices.ContainsFunc(ns.Groups, func(g GroupStatus) bool { return g.Group == base.SystemGroup && g.Voter }) {
-			voters++
-		}
-	}
-	if want := system.VoterCount(v) - len(s.Unreachable); voters < want {
-		return []string{fmt.Sprintf("the system group has %d voters that can be reached, not %d: one is being rebuilt or waits for its vote", voters, want)}
-	}
-	return nil
+	return s
 }
 
 // groupsLive fails for a group of this node that hangs.

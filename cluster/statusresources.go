@@ -4,24 +4,12 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/keelstate/keelstate/cluster/internal/health"
 	"github.com/keelstate/keelstate/internal/store/memory"
 )
 
 // NodeResources is what a node can run out of. Zero fields are unknown or do not apply.
-type NodeResources struct {
-	DiskFree    uint64 `json:"diskFree,omitempty"`
-	DiskSize    uint64 `json:"diskSize,omitempty"`
-	MemoryUsed  int64  `json:"memoryUsed,omitempty"`
-	MemoryLimit int64  `json:"memoryLimit,omitempty"`
-	// CertificateLeft is the time until the node's certificate or one of its issuers
-	// expires, and CertificateLifetime the whole validity of that one.
-	CertificateLeft     time.Duration `json:"certificateLeftNs,omitempty"`
-	CertificateLifetime time.Duration `json:"certificateLifetimeNs,omitempty"`
-	// ClockMs is the node's wall clock.
-	ClockMs uint64 `json:"clockMs,omitempty"`
-	// LostFiles describes files that were recently deleted under the node, and written again.
-	LostFiles string `json:"lostFiles,omitempty"`
-}
+type NodeResources health.Resources
 
 func (n *Node) resources() NodeResources {
 	r := NodeResources{DiskSize: n.disk.Total.Load(), ClockMs: n.wallMs(), LostFiles: n.files.Notice()}

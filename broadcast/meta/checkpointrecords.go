@@ -90,6 +90,12 @@ func (c *Checkpoint) doomed() bool {
 	return c.Phase == CheckpointDeleting || c.Phase == CheckpointFailed && c.Garbage
 }
 
+// CancelReason is the error of a checkpoint that was cancelled.
+const CancelReason = "cancelled by an operator"
+
+// Cancelled reports whether the checkpoint failed only because an operator ended it.
+func (c *Checkpoint) Cancelled() bool { return c.Phase == CheckpointFailed && c.Error == CancelReason }
+
 // CheckpointTotals are sums over the shards of a checkpoint.
 type CheckpointTotals struct {
 	// FullBytes are the bytes of all files, NewBytes those that were uploaded.

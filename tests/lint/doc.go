@@ -19,5 +19,5 @@
 //	LI9  A node's code turns a time into a number, or back, only where
 //	     testdata/allowed-wallclock.txt says why: what is left has no monotonic
 //	     reading, and a step of the wall clock misleads whoever compares it.
-//	LI10 Package cluster has at most 9,500 lines, tests aside.
+//	LI10 Package cluster has at most 8,000 lines, tests aside.
 package lint

@@ -206,6 +206,18 @@ func mayImport() map[string][]string {
 		"tests/procs":                     {},
 		"tests/metamorphic":               {"internal", "raftfsm", "engine", "keygroup", "broadcast", "snapshot", "client", "api"},
 		"internal/net/memnet":             {"internal/base", "cluster/transport"},
+
+		"cluster/internal/addrbook": {"internal/base", "cluster/internal/datadir"},
+		"cluster/internal/upgrade":  {"internal/base", "cluster/internal/system", "broadcast"},
+		"cluster/internal/witness": {"internal", "cluster/internal/addrbook", "cluster/internal/ancestry",
+			"cluster/internal/disk", "cluster/internal/lostlog", "cluster/internal/raftgroup",
+			"cluster/internal/rescale", "cluster/internal/system", "cluster/internal/upgrade", "cluster/raftlog",
+			"cluster/transport", "broadcast"},
+		"cluster/internal/health": {"internal", "cluster/internal/raftgroup", "cluster/internal/replica",
+			"cluster/internal/rescale", "cluster/internal/system", "cluster/internal/upgrade",
+			"cluster/internal/witness", "cluster/internal/zones", "broadcast/meta"},
+		"cluster/internal/overview": {"internal", "cluster/internal/health", "cluster/internal/replica",
+			"broadcast/meta"},
 	}
 }
 

@@ -164,7 +164,7 @@ func TestWallClockIsAllowed(t *testing.T) {
 
 // LI10.
 func TestPackageClusterStaysSmall(t *testing.T) {
-	const limit = 9500
+	const limit = 8000
 	lines := 0
 	for _, s := range theRepo(t).sources {
 		if filepath.Dir(s.rel) == "cluster" && !s.isTest() {

@@ -1,6 +1,7 @@
-package cluster
+package addrbook
 
 import (
+	"maps"
 	"sync"
 
 	"github.com/keelstate/keelstate/internal/base"
@@ -17,54 +18,48 @@ type heardAddresses struct {
 // heardAddress counts while the node's record still has the address that it corrects.
 type heardAddress struct{ addr, corrects string }
 
-func (n *Node) recordedAddr(node base.NodeID) string {
-	if rec := n.recordOf(node); rec != nil {
-		return rec.RaftAddr
-	}
-	return ""
-}
+// Recorded returns the address in a node's record, or "" if no record is known.
+type Recorded func(base.NodeID) string
 
-// hearAddresses notes what an accepted peer says about its own address and those of others.
-func (n *Node) hearAddresses(from base.NodeID, in introduction) {
+// Hear notes what an accepted peer says about its own address and those of nodes that moved.
+func (b *Book) Hear(from base.NodeID, addr string, moved map[base.NodeID]string, recorded Recorded) {
 	relayed := map[base.NodeID]heardAddress{}
-	for node, addr := range in.Moved {
-		if recorded := n.recordedAddr(node); recorded != "" {
-			relayed[node] = heardAddress{addr, recorded}
+	for node, addr := range moved {
+		if corrects := recorded(node); corrects != "" {
+			relayed[node] = heardAddress{addr, corrects}
 		}
 	}
-	own := heardAddress{in.Addr, n.recordedAddr(from)}
-	h := &n.addresses.heard
+	own := heardAddress{addr, recorded(from)}
+	h := &b.heard
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.direct == nil {
 		h.direct, h.relayed = map[base.NodeID]heardAddress{}, map[base.NodeID]heardAddress{}
 	}
 	h.direct[from] = own
-	for node, heard := range relayed {
-		h.relayed[node] = heard
-	}
+	maps.Copy(h.relayed, relayed)
 }
 
-// heardAddr returns where a node has moved according to itself and to others, or "".
-func (n *Node) heardAddr(node base.NodeID) (direct, relayed string) {
-	recorded := n.recordedAddr(node)
+// Heard returns where a node has moved from its recorded address, according to itself and to
+// others, or "".
+func (b *Book) Heard(node base.NodeID, recorded string) (direct, relayed string) {
 	current := func(heard heardAddress) string {
 		if heard.corrects != recorded || heard.addr == recorded {
 			return ""
 		}
 		return heard.addr
 	}
-	h := &n.addresses.heard
+	h := &b.heard
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return current(h.direct[node]), current(h.relayed[node])
 }
 
-// movedPeers are the addresses to relay. Two nodes that have moved find each other by them.
-func (n *Node) movedPeers() map[base.NodeID]string {
+// Moved returns the addresses to relay. Two nodes that have moved find each other by them.
+func (b *Book) Moved(recorded Recorded) map[base.NodeID]string {
 	moved := map[base.NodeID]string{}
-	for node := range n.addresses.all() {
-		if addr, _ := n.heardAddr(node); addr != "" {
+	for node := range b.All() {
+		if addr, _ := b.Heard(node, recorded(node)); addr != "" {
 			moved[node] = addr
 		}
 	}

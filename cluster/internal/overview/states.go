@@ -1,4 +1,4 @@
-package cluster
+package overview
 
 import (
 	"cmp"
@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/cluster/internal/health"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/console"
 	"github.com/keelstate/keelstate/internal/state/feed"
@@ -35,12 +35,13 @@ type usageCache struct {
 	nonKeyed       []nonkeyed.Info
 }
 
-func (n *Node) overviewStates(ctx context.Context, v *meta.View, st *ClusterStatus) (out []console.State) {
-	c, states := &n.usage, v.States()
+func (b *Builder) states(ctx context.Context, st *health.Survey) (out []console.State) {
+	v, c := st.View, &b.usage
+	shards, states := len(v.Shards()), v.States()
 	c.Lock()
 	defer c.Unlock()
-	if time.Since(c.at) >= usageMaxAge || c.shards != len(st.Topology.Shards) || c.states != len(states) {
-		c.at, c.shards, c.states, c.keyed = time.Now(), len(st.Topology.Shards), len(states), n.measureStates(ctx, st)
+	if time.Since(c.at) >= usageMaxAge || c.shards != shards || c.states != len(states) {
+		c.at, c.shards, c.states, c.keyed = time.Now(), shards, len(states), b.measureStates(ctx, st)
 		c.nonKeyed, _ = nonkeyed.States(v, "") // refused while the cluster cannot have any
 	}
 	for _, d := range states {
@@ -55,15 +56,16 @@ func (n *Node) overviewStates(ctx context.Context, v *meta.View, st *ClusterStat
 		return cmp.Or(cmp.Compare(a.Keyspace, b.Keyspace), cmp.Compare(a.Name, b.Name))
 	})
 	for _, s := range c.nonKeyed {
-		out = append(out, console.State{Name: s.Name, Kind: string(s.Kind), Usage: console.Usage{Bytes: uint64(s.Bytes)}})
+		out = append(out, console.State{Name: s.Name, Kind: string(s.Kind),
+			Usage: console.Usage{Bytes: uint64(s.Bytes)}})
 	}
 	return out
 }
 
 // measureStates asks one replica of each shard: the leader, or else any intact voter.
-func (n *Node) measureStates(ctx context.Context, st *ClusterStatus) usageByState {
-	reported, requests := reportedReplicas(st), map[base.NodeID]usageRequest{}
-	for _, sh := range st.Topology.Shards {
+func (b *Builder) measureStates(ctx context.Context, st *health.Survey) usageByState {
+	reported, requests := st.Reported(), map[base.NodeID]usageRequest{}
+	for _, sh := range st.Shards() {
 		var node base.NodeID
 		for _, r := range sh.Replicas {
 			if s := reported[sh.ID][r.Node]; s.State == "leader" || node == "" && s.Voter && s.Damage == "" {
@@ -75,7 +77,7 @@ func (n *Node) measureStates(ctx context.Context, st *ClusterStatus) usageByStat
 		}
 	}
 	total := usageByState{}
-	callEach(ctx, n, methodUsage, requests, func(_ base.NodeID, part usageByState, err error) {
+	CallEach(ctx, b.node, MethodUsage, requests, func(_ base.NodeID, part usageByState, err error) {
 		if err != nil {
 			return // Usage.Shards shows the gap
 		}
@@ -86,17 +88,18 @@ func (n *Node) measureStates(ctx context.Context, st *ClusterStatus) usageByStat
 	return total
 }
 
-func (n *Node) serveUsage(_ context.Context, _ base.NodeID, raw []byte) ([]byte, error) {
+// ServeUsage answers MethodUsage.
+func (b *Builder) ServeUsage(_ context.Context, _ base.NodeID, raw []byte) ([]byte, error) {
 	var q usageRequest
 	if err := json.Unmarshal(raw, &q); err != nil {
 		return nil, base.Invalid("request", err.Error())
 	}
-	v, err := n.metaView()
+	v, err := b.node.View()
 	if err != nil {
 		return nil, err
 	}
 	total := usageByState{}
-	for _, r := range n.runningReplicas() {
+	for _, r := range b.node.RunningReplicas() {
 		if slices.Contains(q.Groups, r.ID) {
 			r.AddUsage(total, v.States())
 		}

@@ -1,4 +1,4 @@
-package cluster
+package witness
 
 import (
 	"encoding/json"
@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keelstate/keelstate/cluster/internal/addrbook"
 	"github.com/keelstate/keelstate/cluster/internal/ancestry"
 	"github.com/keelstate/keelstate/cluster/internal/lostlog"
 	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
@@ -28,11 +29,7 @@ const excludedEpoch = 1 << 52
 // AcceptDataLoss makes the cluster accept a stopped node's data directory as it is,
 // although it is an old copy or its log was cut. Acknowledged writes may be lost.
 // Elections wait for all other nodes except those in without, which must rejoin.
-func AcceptDataLoss(dir string, now time.Time, without ...base.NodeID) (err error) {
-	id, err := ReadIdentity(dir)
-	if err != nil {
-		return err
-	}
+func AcceptDataLoss(dir string, id Directory, now time.Time, without []base.NodeID) (err error) {
 	lock, err := vfs.OS.Lock(filepath.Join(dir, "LOCK"))
 	if err != nil {
 		return fmt.Errorf("%s is in use; stop its node first: %w", dir, err)
@@ -60,10 +57,12 @@ func AcceptDataLoss(dir string, now time.Time, without ...base.NodeID) (err erro
 	}
 	for _, peer := range without {
 		if _, ok := known[peer]; peer == id.Node || peer == "" || !ok && len(known) > 0 {
-			return base.Invalid("without", fmt.Sprintf("%q is not a peer of node %s; name the nodes that have no usable copy", peer, id.Node))
+			return base.Invalid("without", fmt.Sprintf(
+				"%q is not a peer of node %s; name the nodes that have no usable copy", peer, id.Node))
 		}
 		// Rounded up, so that all nodes record the same epoch and one rejoin passes it.
-		r.Peers[peer] = ancestry.History{Epoch: (max(known[peer].Epoch, 1) + excludedEpoch - 1) / excludedEpoch * excludedEpoch}
+		excludedAt := (max(known[peer].Epoch, 1) + excludedEpoch - 1) / excludedEpoch * excludedEpoch
+		r.Peers[peer] = ancestry.History{Epoch: excludedAt}
 	}
 	return ancestry.Save(vfs.OS, dir, r)
 }
@@ -71,21 +70,22 @@ func AcceptDataLoss(dir string, now time.Time, without ...base.NodeID) (err erro
 // checkMajorityRemains counts members only. The boot history also remembers removed nodes,
 // to refuse them; the address book forgets them. A lone node without its log is no majority.
 func checkMajorityRemains(dir string, known map[base.NodeID]ancestry.History, without []base.NodeID) error {
-	var book addressBook
-	if err := book.open(dir); err != nil {
+	var book addrbook.Book
+	if err := book.Open(dir); err != nil {
 		return err
 	}
-	members := slices.Collect(maps.Keys(book.all()))
-	if len(members) == 0 && !book.alone { // the file is lost
+	members := slices.Collect(maps.Keys(book.All()))
+	if len(members) == 0 && !book.Alone() { // the file is lost
 		members = slices.Collect(maps.Keys(known))
 	}
 	if gone, _ := lostlog.IsGone(vfs.OS, filepath.Join(dir, "raftlog")); gone && len(members) == 0 {
 		return lostlog.NoPeerToRebuild(dir, lostlog.ErrGone)
 	}
 	nodes := len(members) + 1
-	if left := len(slices.DeleteFunc(members, func(m base.NodeID) bool { return slices.Contains(without, m) })) + 1; 2*left <= nodes {
-		return base.Invalid("without", fmt.Sprintf("a majority of the %d nodes must remain; with fewer, start the nodes that are left and run "+
-			"keelctl cluster recover, or restore a checkpoint", nodes))
+	left := slices.DeleteFunc(members, func(m base.NodeID) bool { return slices.Contains(without, m) })
+	if 2*(len(left)+1) <= nodes {
+		return base.Invalid("without", fmt.Sprintf("a majority of the %d nodes must remain; with fewer, "+
+			"start the nodes that are left and run keelctl cluster recover, or restore a checkpoint", nodes))
 	}
 	return nil
 }
@@ -97,12 +97,12 @@ func excluded(h ancestry.History) bool {
 // refuseFork stops the recovery if two accepted directories remember runs of a third
 // node that exclude each other. Old copies then ran as a cluster of their own, and the
 // logs may hold different entries under one term and index, which Raft cannot notice.
-func (w *witness) refuseFork(from base.NodeID, in introduction) error {
+func (w *Witness) refuseFork(from base.NodeID, in Introduction) error {
 	for node, ours := range w.book.Saved().Before {
 		if theirs := in.Before[node]; !ours.Extends(theirs) && !theirs.Extends(ours) {
-			return &base.Error{Cause: ErrStaleDirectory, Field: "data-dir", Ordinal: -1, Hint: fmt.Sprintf(
-				"the directories of nodes %s and %s cannot be combined, because old copies ran as a cluster of their own; start again from "+
-					"copies that were never started, or repeat accept-data-loss with --without for the minority", w.node.opts.NodeID, from)}
+			return staleDirectory("the directories of nodes %s and %s cannot be combined, because old copies "+
+				"ran as a cluster of their own; start again from copies that were never started, or repeat "+
+				"accept-data-loss with --without for the minority", w.opts.NodeID, from)
 		}
 	}
 	return nil
@@ -110,12 +110,12 @@ func (w *witness) refuseFork(from base.NodeID, in introduction) error {
 
 // markRecovering marks all replicas at the first start after AcceptDataLoss. After a
 // rejoin, which also begins an epoch, the log has none.
-func (n *Node) markRecovering(h ancestry.History) error {
+func (w *Witness) markRecovering(h ancestry.History) error {
 	if h.Epoch == 0 || len(h.Boots) > 0 {
 		return nil
 	}
 	without := []base.NodeID{}
-	for peer, seen := range n.witness.book.Peers() {
+	for peer, seen := range w.book.Peers() {
 		if excluded(seen) {
 			without = append(without, peer)
 		}
@@ -124,11 +124,11 @@ func (n *Node) markRecovering(h ancestry.History) error {
 	if err != nil {
 		return err
 	}
-	for _, st := range n.log.Groups() {
-		if st.Tombstoned || st.ID == bootGroup {
+	for _, st := range w.log.Groups() {
+		if st.Tombstoned || st.ID == BootGroup {
 			continue
 		}
-		if err := n.log.Group(st.ID).Set([]byte(raftgroup.RecoveringKey), mark); err != nil {
+		if err := w.log.Group(st.ID).Set([]byte(raftgroup.RecoveringKey), mark); err != nil {
 			return fmt.Errorf("marking %s as recovering: %w", st.ID, err)
 		}
 	}
