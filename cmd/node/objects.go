@@ -40,7 +40,23 @@ func objectStoreSettings() []setting {
 			}
 			return nil
 		}},
+		{name: "object-store-encryption", def: "none", set: setEncryption,
+			usage: "server-side encryption that uploads ask for: sse-s3, sse-kms, or none for the bucket's default"},
+		{name: "object-store-kms-key", usage: "id, alias or ARN of the key for sse-kms (default: the service's)",
+			set: text(func(c *config) *string { return &c.objects.s3.KMSKey })},
 	}
+}
+
+func setEncryption(c *config, v string) error {
+	switch kind := s3.Encryption(v); kind {
+	case "none":
+		c.objects.s3.Encryption = ""
+	case s3.EncryptS3, s3.EncryptKMS:
+		c.objects.s3.Encryption = kind
+	default:
+		return fmt.Errorf("%q is not sse-s3, sse-kms or none", v)
+	}
+	return nil
 }
 
 // rebuildSettings say what else the store is for, whatever its kind.
@@ -152,6 +168,9 @@ func (c *config) validateObjects() error {
 	}
 	if c.objects.s3.Insecure && c.objects.s3.CAFile != "" {
 		return usagef("object-store-ca-file is for TLS: let object-store-endpoint begin with https://")
+	}
+	if c.objects.s3.KMSKey != "" && c.objects.s3.Encryption != s3.EncryptKMS {
+		return usagef("object-store-kms-key needs --object-store-encryption sse-kms")
 	}
 	if c.objects.dir == "" {
 		return nil

@@ -79,7 +79,8 @@ func (s *Store) hint(r minio.ErrorResponse, skew time.Duration) string {
 	case s.regionHint(r) != "":
 		return s.regionHint(r)
 	case r.Code == minio.AccessDenied || r.Code == "InvalidAccessKeyId" || r.Code == "XAdminUserNotFound" || r.Code == "SignatureDoesNotMatch" || r.StatusCode == http.StatusForbidden:
-		return "look at the credentials, and at what they may do in bucket " + s.o.Bucket
+		return "look at the credentials, and at what they may do in bucket " + s.o.Bucket +
+			"; if its policy demands encryption, see --object-store-encryption"
 	case r.Code == "MethodNotAllowed":
 		return "the service is read-only, or not for this"
 	case r.Code == "XMinioStorageFull" || r.Code == "QuotaExceeded" || r.StatusCode == http.StatusInsufficientStorage:

@@ -70,6 +70,9 @@ type Options struct {
 	PartBytes int64
 	// Idle ends a request on which nothing moves. Default 30 s.
 	Idle time.Duration
+	// Encryption is asked for with every new object. KMSKey is for EncryptKMS.
+	Encryption Encryption
+	KMSKey     string
 }
 
 const (

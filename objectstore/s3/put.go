@@ -68,8 +68,10 @@ func (s *Store) putWhole(ctx context.Context, key string, body objectstore.Body)
 	ctx, cancel := s.within(ctx, body.Size)
 	defer cancel()
 	ctx = s.withDigests(ctx, buffer.Bytes(), body.SHA256[:])
+	o := ifAbsent()
+	o.ServerSideEncryption = s.encryption
 	_, err := s.core.PutObject(ctx, s.o.Bucket, s.prefix+key, bytes.NewReader(buffer.Bytes()), body.Size, "",
-		hex.EncodeToString(body.SHA256[:]), ifAbsent())
+		hex.EncodeToString(body.SHA256[:]), o)
 	return err
 }
 
@@ -79,7 +81,8 @@ func (s *Store) putParts(ctx context.Context, key string, body objectstore.Body)
 	if _, err := s.core.StatObject(ctx, s.o.Bucket, s.prefix+key, minio.StatObjectOptions{}); err == nil {
 		return base.ErrConflict
 	}
-	id, err := s.core.NewMultipartUpload(ctx, s.o.Bucket, s.prefix+key, minio.PutObjectOptions{ContentType: "application/octet-stream"})
+	id, err := s.core.NewMultipartUpload(ctx, s.o.Bucket, s.prefix+key,
+		minio.PutObjectOptions{ContentType: "application/octet-stream", ServerSideEncryption: s.encryption})
 	if err != nil {
 		return err
 	}

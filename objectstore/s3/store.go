@@ -14,6 +14,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/encrypt"
 
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/objectstore"
@@ -21,6 +22,9 @@ import (
 
 // Store keeps objects in a bucket. It implements objectstore.Store.
 type Store struct {
+	// encryption is nil if uploads ask for none.
+	encryption encrypt.ServerSide
+
 	o         Options
 	source    *source
 	core      minio.Core
@@ -48,6 +52,9 @@ func Open(o Options) (*Store, error) {
 		return nil, fmt.Errorf("opening bucket %s: %w", o.Bucket, err)
 	}
 	s := &Store{o: o, transport: transport, source: o.source()}
+	if s.encryption, err = o.serverSide(); err != nil {
+		return nil, fmt.Errorf("opening bucket %s: %w", o.Bucket, err)
+	}
 	if o.Prefix != "" {
 		s.prefix = o.Prefix + "/"
 	}
