@@ -51,7 +51,7 @@ type Row struct {
 func (b *Branched) call(key any, op keelstatepb.MutationOp, call *keelstatepb.BranchCall) Mutation {
 	m := b.h.mutation(key, op, nil)
 	m.pb.Branch = call
-	m.bytes += 16 + len(call.GetBranch()) + len(call.GetMark()) + len(call.GetLabel())
+	m.bytes += 16 + len(call.GetBranch()) + len(call.GetMark()) + len(call.GetLabel()) + len(call.GetOrigin())
 	return m
 }
 
@@ -76,6 +76,13 @@ func (b *Branched) WriteOp(key any, branch string, rows ...Row) Mutation {
 // ErrPrecondition, so a mark never lacks a write that was refused.
 func (b *Branched) MarkOp(key any, branch, mark, label string, writes uint64) Mutation {
 	return b.call(key, keelstatepb.MutationOp_MUTATION_OP_BRANCH_MARK, &keelstatepb.BranchCall{Branch: branch, Mark: mark, Label: label, Writes: writes})
+}
+
+// CopyOp creates a mark with the contents of another one, which can then be released without it.
+// It needs cluster version 5.
+func (b *Branched) CopyOp(key any, fromMark, mark, label string) Mutation {
+	call := &keelstatepb.BranchCall{Origin: fromMark, Mark: mark, Label: label}
+	return b.call(key, keelstatepb.MutationOp_MUTATION_OP_BRANCH_COPY, call)
 }
 
 // ReleaseOp removes a mark, if it exists. Branches that were opened from it keep their contents.

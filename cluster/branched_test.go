@@ -51,7 +51,27 @@ func TestBranchedStateWaitsForTheUpgrade(t *testing.T) {
 	})
 }
 
-func TestNearlyFullDiskAllowsReleaseAndClose(t *testing.T) {
+func TestCopyingAMarkWaitsForTheUpgrade(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		k := newUpgradeKit(t, 0, 0, 4)
+		id := k.declareBranched()
+		k.mustWrite(branchCall(id, branch.Call{Action: branch.Open, Branch: "b"}),
+			branchCall(id, branch.Call{Action: branch.Mark, Branch: "b", Mark: "m"}))
+		pin := branchCall(id, branch.Call{Action: branch.Copy, Branch: "m", Mark: "pin"})
+		k.refuses("copying a mark needs cluster version 5", func() error {
+			res := k.submit(k.Leader(1), k.request(k.seq+1, pin))
+			return res.Failure()
+		})
+		k.restartWith(2, 0)
+		k.Eventually("the upgrade is finalized", func() error { return k.finalize() })
+		k.Eventually("the mark is copied", func() error {
+			res := k.submit(k.Leader(1), k.request(k.seq+1, pin))
+			return res.Failure()
+		})
+	})
+}
+
+func TestNearlyFullDiskRefusesOnlyNewRows(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		var free atomic.Uint64
 		free.Store(10 << 30)
@@ -71,12 +91,28 @@ func TestNearlyFullDiskAllowsReleaseAndClose(t *testing.T) {
 			}
 			return nil
 		})
-		for _, call := range []branch.Call{{Action: branch.Open, Branch: "c"}, {Action: branch.Write, Branch: "b"}, {Action: branch.Mark, Branch: "b", Mark: "n"}} {
+		write := func(id engine.FamilyID, value []byte) state.Mutation {
+			m := branchCall(id, branch.Call{Action: branch.Write, Branch: "b"})
+			m.Entries = []state.Entry{{UserKey: []byte("gone"), Null: true},
+				{UserKey: []byte("k"), Value: value, Null: value == nil}}
+			return m
+		}
+		books := branchedState
+		books.Name += ".checkpoints"
+		d, _, rev, err := k.Node(0).Declare(k.ctx(), books)
+		if k.rev = rev; err != nil {
+			t.Fatal(err)
+		}
+		k.mustWrite(branchCall(d.ID, branch.Call{Action: branch.Open, Branch: "b"}), write(d.ID, []byte("a notice")))
+		for _, m := range []state.Mutation{write(id, []byte{}), write(d.ID, make([]byte, 64<<10))} {
 			k.refuses("nearly full", func() error {
-				res := k.submit(k.Leader(1), k.request(k.seq+1, branchCall(id, call)))
+				res := k.submit(k.Leader(1), k.request(k.seq+1, m))
 				return res.Failure()
 			})
 		}
+		k.mustWrite(branchCall(id, branch.Call{Action: branch.Open, Branch: "c", Mark: "m"}), write(id, nil),
+			branchCall(id, branch.Call{Action: branch.Mark, Branch: "b", Mark: "n", Number: 2}),
+			branchCall(id, branch.Call{Action: branch.Copy, Branch: "n", Mark: "pin"}))
 		k.mustWrite(branchCall(id, branch.Call{Action: branch.Release, Mark: "m"}))
 		k.mustWrite(branchCall(id, branch.Call{Action: branch.Close, Branch: "b"}))
 		for _, gone := range []state.BranchQuery{{Mark: "m"}, {Branch: "b"}} {

@@ -7,7 +7,9 @@ import (
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster/internal/disk"
 	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
+	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/quota"
 )
 
 // DiskSpace is the room on a volume, in bytes.
@@ -32,6 +34,11 @@ type diskHost struct{ backupHost }
 func (h diskHost) OldestPendingSync() time.Duration { return h.n.log.OldestPendingSync() }
 func (h diskHost) Mute(on bool)                     { h.n.transport.Mute(on) }
 func (h diskHost) Shed()                            { h.n.shed() }
+
+func (h diskHost) Bookkeeping(id engine.FamilyID) bool {
+	v, err := h.n.metaView()
+	return err == nil && quota.IsBookkeeping(v.StateByID(uint32(id)))
+}
 
 // shed hands every office of this node to a voter whose disk has space.
 func (n *Node) shed() {

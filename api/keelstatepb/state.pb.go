@@ -72,6 +72,8 @@ const (
 	MutationOp_MUTATION_OP_ACQUIRE MutationOp = 24
 	// Writes nothing, so that key_group gets the request's position.
 	MutationOp_MUTATION_OP_ADVANCE MutationOp = 25
+	// Creates a mark with the contents of another one. It needs cluster version 5.
+	MutationOp_MUTATION_OP_BRANCH_COPY MutationOp = 26
 )
 
 // Enum value maps for MutationOp.
@@ -103,6 +105,7 @@ var (
 		23: "MUTATION_OP_TIMER_CONSUME",
 		24: "MUTATION_OP_ACQUIRE",
 		25: "MUTATION_OP_ADVANCE",
+		26: "MUTATION_OP_BRANCH_COPY",
 	}
 	MutationOp_value = map[string]int32{
 		"MUTATION_OP_UNSPECIFIED":       0,
@@ -131,6 +134,7 @@ var (
 		"MUTATION_OP_TIMER_CONSUME":     23,
 		"MUTATION_OP_ACQUIRE":           24,
 		"MUTATION_OP_ADVANCE":           25,
+		"MUTATION_OP_BRANCH_COPY":       26,
 	}
 )
 
@@ -466,10 +470,11 @@ func (x *KeyRange) GetPrefix() []byte {
 // 1 to 128 printable ASCII characters without spaces, never used twice in a partition.
 type BranchCall struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Branch        string                 `protobuf:"bytes,1,opt,name=branch,proto3" json:"branch,omitempty"`  // all but RELEASE
-	Mark          string                 `protobuf:"bytes,2,opt,name=mark,proto3" json:"mark,omitempty"`      // MARK and RELEASE; in OPEN the origin, or empty
-	Label         string                 `protobuf:"bytes,3,opt,name=label,proto3" json:"label,omitempty"`    // OPEN and MARK: up to 1024 bytes for whoever lists them
+	Branch        string                 `protobuf:"bytes,1,opt,name=branch,proto3" json:"branch,omitempty"`  // all but RELEASE and COPY
+	Mark          string                 `protobuf:"bytes,2,opt,name=mark,proto3" json:"mark,omitempty"`      // MARK, COPY and RELEASE; in OPEN the origin, or empty
+	Label         string                 `protobuf:"bytes,3,opt,name=label,proto3" json:"label,omitempty"`    // OPEN, MARK and COPY: up to 1024 bytes for whoever lists them
 	Writes        uint64                 `protobuf:"varint,4,opt,name=writes,proto3" json:"writes,omitempty"` // MARK: the entries written since OPEN; another number is refused
+	Origin        string                 `protobuf:"bytes,5,opt,name=origin,proto3" json:"origin,omitempty"`  // COPY: the mark to copy
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -530,6 +535,13 @@ func (x *BranchCall) GetWrites() uint64 {
 		return x.Writes
 	}
 	return 0
+}
+
+func (x *BranchCall) GetOrigin() string {
+	if x != nil {
+		return x.Origin
+	}
+	return ""
 }
 
 // BranchQuery reads either a branch or a mark. One that is gone gives not_found.
@@ -2692,13 +2704,14 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\x05lower\x18\x01 \x01(\fR\x05lower\x12\x19\n" +
 	"\x05upper\x18\x02 \x01(\fH\x00R\x05upper\x88\x01\x01\x12\x16\n" +
 	"\x06prefix\x18\x03 \x01(\fR\x06prefixB\b\n" +
-	"\x06_upper\"f\n" +
+	"\x06_upper\"~\n" +
 	"\n" +
 	"BranchCall\x12\x16\n" +
 	"\x06branch\x18\x01 \x01(\tR\x06branch\x12\x12\n" +
 	"\x04mark\x18\x02 \x01(\tR\x04mark\x12\x14\n" +
 	"\x05label\x18\x03 \x01(\tR\x05label\x12\x16\n" +
-	"\x06writes\x18\x04 \x01(\x04R\x06writes\"\x82\x01\n" +
+	"\x06writes\x18\x04 \x01(\x04R\x06writes\x12\x16\n" +
+	"\x06origin\x18\x05 \x01(\tR\x06origin\"\x82\x01\n" +
 	"\vBranchQuery\x12\x16\n" +
 	"\x06branch\x18\x01 \x01(\tR\x06branch\x12\x12\n" +
 	"\x04mark\x18\x02 \x01(\tR\x04mark\x12\x12\n" +
@@ -2912,7 +2925,7 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\bScanPage\x12,\n" +
 	"\x05items\x18\x01 \x03(\v2\x16.keelstate.v1.ScanItemR\x05items\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\fR\x06cursor\x12)\n" +
-	"\x05token\x18\x03 \x01(\v2\x13.keelstate.v1.TokenR\x05token*\xf3\x05\n" +
+	"\x05token\x18\x03 \x01(\v2\x13.keelstate.v1.TokenR\x05token*\x90\x06\n" +
 	"\n" +
 	"MutationOp\x12\x1b\n" +
 	"\x17MUTATION_OP_UNSPECIFIED\x10\x00\x12\x19\n" +
@@ -2941,7 +2954,8 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\x18MUTATION_OP_TIMER_DELETE\x10\x16\x12\x1d\n" +
 	"\x19MUTATION_OP_TIMER_CONSUME\x10\x17\x12\x17\n" +
 	"\x13MUTATION_OP_ACQUIRE\x10\x18\x12\x17\n" +
-	"\x13MUTATION_OP_ADVANCE\x10\x19*\xca\x01\n" +
+	"\x13MUTATION_OP_ADVANCE\x10\x19\x12\x1b\n" +
+	"\x17MUTATION_OP_BRANCH_COPY\x10\x1a*\xca\x01\n" +
 	"\x10PreconditionKind\x12!\n" +
 	"\x1dPRECONDITION_KIND_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18PRECONDITION_KIND_ABSENT\x10\x01\x12\x1d\n" +

@@ -17,12 +17,13 @@ var branchActions = map[keelstatepb.MutationOp]branch.Action{
 	keelstatepb.MutationOp_MUTATION_OP_BRANCH_MARK:    branch.Mark,
 	keelstatepb.MutationOp_MUTATION_OP_BRANCH_RELEASE: branch.Release,
 	keelstatepb.MutationOp_MUTATION_OP_BRANCH_CLOSE:   branch.Close,
+	keelstatepb.MutationOp_MUTATION_OP_BRANCH_COPY:    branch.Copy,
 }
 
 // branchCall turns the operations on branched state into the one that the log has for them.
 func branchCall(to *raftfsm.Mutation, m *keelstatepb.Mutation) error {
 	w := m.GetBranch()
-	if op := m.GetOp(); op < keelstatepb.MutationOp_MUTATION_OP_BRANCH_OPEN || op > keelstatepb.MutationOp_MUTATION_OP_BRANCH_CLOSE {
+	if op := m.GetOp(); op < keelstatepb.MutationOp_MUTATION_OP_BRANCH_OPEN || branchActions[op] == 0 {
 		if w != nil {
 			return atMutation(m, base.Invalid("branch", "the operation has no such field"))
 		}
@@ -31,7 +32,15 @@ func branchCall(to *raftfsm.Mutation, m *keelstatepb.Mutation) error {
 	if len(m.GetValue()) > 0 {
 		return atMutation(m, base.Invalid("value", "put the values of a branch in entries"))
 	}
-	call := branch.Call{Action: branchActions[m.GetOp()], Branch: w.GetBranch(), Mark: w.GetMark(), Label: w.GetLabel(), Number: w.GetWrites()}
+	call := branch.Call{Action: branchActions[m.GetOp()], Branch: w.GetBranch(), Mark: w.GetMark(),
+		Label: w.GetLabel(), Number: w.GetWrites()}
+	switch {
+	case call.Action == branch.Copy && call.Branch == "":
+		call.Branch = w.GetOrigin()
+	case call.Action == branch.Copy || w.GetOrigin() != "":
+		return atMutation(m,
+			base.Invalid("branch.origin", "a copy names an origin and no branch, and other calls no origin"))
+	}
 	to.Op, to.Value = state.OpBranch, call.Append(make([]byte, 0, 16+len(call.Branch)+len(call.Mark)+len(call.Label)))
 	return nil
 }
@@ -43,7 +52,8 @@ func checkBranchKeys(r *keelstatepb.ReadRequest) error {
 		n += len(q.GetBranch().GetKeys())
 	}
 	if n > state.MaxElements {
-		return &base.Error{Cause: base.ErrTooLarge, Field: "queries", Ordinal: -1, Hint: fmt.Sprintf("%d keys of branches and marks, at most %d", n, state.MaxElements)}
+		return &base.Error{Cause: base.ErrTooLarge, Field: "queries", Ordinal: -1,
+			Hint: fmt.Sprintf("%d keys of branches and marks, at most %d", n, state.MaxElements)}
 	}
 	return nil
 }
@@ -52,10 +62,12 @@ func branchQuery(w *keelstatepb.BranchQuery) *state.BranchQuery {
 	if w == nil {
 		return nil
 	}
-	return &state.BranchQuery{Branch: w.GetBranch(), Mark: w.GetMark(), Keys: w.GetKeys(), From: w.GetStart(), End: w.GetEnd()}
+	return &state.BranchQuery{Branch: w.GetBranch(), Mark: w.GetMark(), Keys: w.GetKeys(), From: w.GetStart(),
+		End: w.GetEnd()}
 }
 
 func wireHolder(h *state.Holder) *keelstatepb.Holder {
-	return &keelstatepb.Holder{Id: h.ID, Mark: h.IsMark, Label: h.Label, CreatedMs: h.CreatedMs, Writes: h.Writes, Session: h.Session,
+	return &keelstatepb.Holder{Id: h.ID, Mark: h.IsMark, Label: h.Label, CreatedMs: h.CreatedMs, Writes: h.Writes,
+		Session:  h.Session,
 		Ancestry: uint32(h.Ancestry())}
 }

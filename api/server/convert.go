@@ -106,7 +106,7 @@ func precondition(to *state.Precondition, p *keelstatepb.Precondition, i int) er
 // backend's do.
 func mutation(to *raftfsm.Mutation, m *keelstatepb.Mutation) (size int, err error) {
 	op := m.GetOp()
-	if op < keelstatepb.MutationOp_MUTATION_OP_VALUE_PUT || op > keelstatepb.MutationOp_MUTATION_OP_ADVANCE {
+	if op < keelstatepb.MutationOp_MUTATION_OP_VALUE_PUT || op > keelstatepb.MutationOp_MUTATION_OP_BRANCH_COPY {
 		return 0, atMutation(m, badEnum("op", int32(op)))
 	}
 	if to.Timestamp, err = eventTimestamp(m); err != nil {

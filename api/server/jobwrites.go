@@ -30,7 +30,7 @@ func claim(w *keelstatepb.Ownership) (c owner.Claim, size int, err error) {
 // jobMutation completes a mutation whose other fields are converted.
 func jobMutation(to *raftfsm.Mutation, m *keelstatepb.Mutation) *base.Error {
 	to.Follows, to.Position = m.GetFollows(), m.GetPosition()
-	if op := m.GetOp(); op >= keelstatepb.MutationOp_MUTATION_OP_MAP_REMOVE_RANGE {
+	if op := m.GetOp(); op >= keelstatepb.MutationOp_MUTATION_OP_MAP_REMOVE_RANGE && branchActions[op] == 0 {
 		to.Op = state.Op(op - jobOpOffset)
 	}
 	if e := checkJobFields(to.Op, m); e != nil {

@@ -26,7 +26,7 @@ func (m *Manager) Admit(shard base.GroupID, req *raftfsm.Request, done func(raft
 		return done, nil
 	}
 	from := senderOf(req.Session, shard, req.Mutations[0].Key, shares[0].cost)
-	if err := m.charge(attempt{from, req.Seq, req.Prev}, shares); err != nil {
+	if err := m.charge(v, attempt{from, req.Seq, req.Prev}, shares); err != nil {
 		err.Group = new(shard)
 		return nil, err
 	}
@@ -55,22 +55,23 @@ func (m *Manager) AdmitNonKeyed(v *meta.View, w *nonkeyed.Write) (settle func(ap
 	}
 	shares := []share{{quota: q, cost: nonKeyedCost(w)}}
 	from := senderOf(w.Session, base.SystemGroup, []byte(w.State.Name), shares[0].cost)
-	if err := m.charge(attempt{sender: from, number: w.Sequence}, shares); err != nil {
+	if err := m.charge(v, attempt{sender: from, number: w.Sequence}, shares); err != nil {
 		return nil, err
 	}
 	return func(applied bool) { m.settle(shares, applied) }, nil
 }
 
 // charge takes all shares or none.
-func (m *Manager) charge(a attempt, shares []share) *base.Error {
+func (m *Manager) charge(v *meta.View, a attempt, shares []share) *base.Error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for i := range shares {
 		s := &shares[i]
 		s.account = m.accountLocked(s.quota.Keyspace)
-		if s.adds && s.account.full(s.quota) {
+		adds := s.adds || s.bookkeeping && s.account.size.Bookkeeping > maxBookkeepingBytes
+		if adds && s.account.full(s.quota) {
 			s.account.capped++
-			return errFull(s.quota, s.account.size.Stored)
+			return errFull(s.quota, s.account.size.Stored, feedAdvice(v, s.quota.Keyspace, s.account.size.Feeds))
 		}
 	}
 	now := m.opts.Now()
@@ -110,11 +111,23 @@ func (m *Manager) settle(shares []share, counts bool) {
 // It stops holding as soon as the cap is raised above the size.
 func (a *account) full(q *meta.Quota) bool { return a.overs >= 2 && a.size.Stored > q.StoredBytes }
 
+// Full returns the keyspaces that are at their cap, as this node has last measured.
+func (m *Manager) Full(v *meta.View) (keyspaces []string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, q := range v.Quotas() {
+		if a := m.accounts[q.Keyspace]; a != nil && q.StoredBytes > 0 && a.full(q) {
+			keyspaces = append(keyspaces, q.Keyspace)
+		}
+	}
+	return keyspaces
+}
+
 // errFull has a delay for the clients that retry a reason which they do not know.
-func errFull(q *meta.Quota, stored uint64) *base.Error {
+func errFull(q *meta.Quota, stored uint64, feeds string) *base.Error {
 	return &base.Error{Cause: fmt.Errorf("%w: keyspace %q holds %d bytes, and its cap is %d", base.ErrQuota, q.Keyspace, stored, q.StoredBytes),
 		Field: "stored_bytes", Ordinal: -1, RetryAfter: maxDelay,
-		Hint: "remove data or drop a state, or raise the cap with `keelctl quota set --stored-bytes`; " +
+		Hint: feeds + "remove data or drop a state, or raise the cap with `keelctl quota set --stored-bytes`; " +
 			"removed data stops counting after a compaction, which starts by itself or with `keelctl shard compact`"}
 }
 

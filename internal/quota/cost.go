@@ -15,9 +15,9 @@ import (
 type share struct {
 	quota *meta.Quota
 	cost  amount
-	// adds is set only if the keyspace has a cap.
-	adds    bool
-	account *account
+	// adds and bookkeeping are set only if the keyspace has a cap. The second is for what is added to such states.
+	adds, bookkeeping bool
+	account           *account
 }
 
 func (s *share) rate() amount { return amount{s.quota.MutationsPerSecond, s.quota.BytesPerSecond} }
@@ -26,12 +26,13 @@ func (s *share) rate() amount { return amount{s.quota.MutationsPerSecond, s.quot
 // own records are free too, so that a new worker fences the old one at once.
 func (m *Manager) sharesOf(v *meta.View, req *raftfsm.Request) (shares []share) {
 	var q *meta.Quota
+	var d *meta.Declaration
 	var one *raftfsm.Request
 	for i := range req.Mutations {
 		mu := &req.Mutations[i]
 		if i == 0 || mu.State != req.Mutations[i-1].State {
 			q = nil
-			if d := v.StateByID(uint32(mu.State)); d != nil {
+			if d = v.StateByID(uint32(mu.State)); d != nil {
 				q = v.Quota(d.Keyspace)
 			}
 		}
@@ -52,7 +53,11 @@ func (m *Manager) sharesOf(v *meta.View, req *raftfsm.Request) (shares []share) 
 				one = &raftfsm.Request{}
 			}
 			one.Mutations = req.Mutations[i : i+1]
-			s.adds = m.opts.Adds(one)
+			if adds := m.opts.Adds(one); IsBookkeeping(d) {
+				s.bookkeeping = s.bookkeeping || adds
+			} else {
+				s.adds = adds
+			}
 		}
 	}
 	return shares

@@ -94,7 +94,13 @@ func (k *kit) Call(ctx context.Context, node base.NodeID, request []byte) ([]byt
 	return k.Serve(ctx, node, request)
 }
 
-func (k *kit) StateBytes([]*meta.Declaration) (stored, buffered map[string]uint64, err error) {
+func (k *kit) StateBytes(states []*meta.Declaration) (stored, buffered map[string]uint64, err error) {
+	if len(states) > 0 && isFeed(states[0]) {
+		return map[string]uint64{"a": k.size.Feeds}, nil, nil
+	}
+	if len(states) > 0 && IsBookkeeping(states[0]) {
+		return map[string]uint64{"a": k.size.Bookkeeping}, nil, nil
+	}
 	return map[string]uint64{"a": k.size.Stored}, map[string]uint64{"a": k.size.Buffered}, nil
 }
 

@@ -1,6 +1,7 @@
 package quota
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -35,12 +36,17 @@ type shardSizes map[string]size
 type size struct {
 	Stored   uint64 `json:"stored"`
 	Buffered uint64 `json:"buffered,omitempty"`
+	// Feeds and Bookkeeping are parts of Stored.
+	Feeds       uint64 `json:"feeds,omitempty"`
+	Bookkeeping uint64 `json:"bookkeeping,omitempty"`
 }
 
 func total(shards map[base.GroupID]shardSizes, keyspace string) (sum size) {
 	for _, s := range shards {
 		sum.Stored += s[keyspace].Stored
 		sum.Buffered += s[keyspace].Buffered
+		sum.Feeds += s[keyspace].Feeds
+		sum.Bookkeeping += s[keyspace].Bookkeeping
 	}
 	return sum
 }
@@ -51,11 +57,13 @@ func statesOf(v *meta.View, wanted func(keyspace string) bool) []*meta.Declarati
 
 func sizesOf(r Replica, states []*meta.Declaration) (shardSizes, error) {
 	stored, buffered, err := r.StateBytes(states)
+	feeds, feedsErr := storedOf(r, states, isFeed)
+	books, booksErr := storedOf(r, states, IsBookkeeping)
 	sizes := shardSizes{}
 	for keyspace, n := range stored {
-		sizes[keyspace] = size{n, buffered[keyspace]}
+		sizes[keyspace] = size{n, buffered[keyspace], feeds[keyspace], books[keyspace]}
 	}
-	return sizes, err
+	return sizes, cmp.Or(err, feedsErr, booksErr)
 }
 
 // Serve answers another manager's Host.Call.

@@ -9,8 +9,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/engine/state"
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/state/feed"
 )
 
 func (k *kit) wantFull(full bool) {
@@ -49,6 +51,50 @@ func TestCapHoldsUntilACompactionShowsRoom(t *testing.T) {
 	}
 }
 
+func TestCapNamesTheFeedThatFillsIt(t *testing.T) {
+	k := newKit(t, meta.Quota{Keyspace: "a", StoredBytes: 100})
+	want := meta.Declaration{Keyspace: "a", Name: "balance", Kind: "value", KeyType: "string"}
+	for range 2 { // the state, then its feed
+		txn, _, _,
+			err := meta.DeclareWithFeedTxn(k.view(), want, feed.Settings{RetentionMs: 60_000, RetentionBytes: 1 << 20})
+		k.apply(txn, err)
+	}
+	for feeds, named := range map[uint64]bool{0: false, 900: true} {
+		k.size = size{Stored: 1000, Feeds: feeds}
+		for range 2 {
+			k.measure(t.Context(), k.view())
+		}
+		var refusal *base.Error
+		if err := k.write(put(1, 1, stateA)); !errors.As(err, &refusal) ||
+			strings.Contains(refusal.Hint, `900 of those bytes are the change feed of "balance"`) != named {
+			t.Errorf("with %d bytes in the feed: %v", feeds, err)
+		}
+	}
+}
+
+func TestCapAdmitsABoundedAmountOfBookkeeping(t *testing.T) {
+	k := newKit(t, meta.Quota{Keyspace: "a", StoredBytes: 100})
+	want := meta.Declaration{Keyspace: "a", Name: "jobs.resume", Kind: "branched", KeyType: "string"}
+	txn, d, _, err := meta.DeclareTxn(k.view(), want, nil)
+	k.apply(txn, err)
+	points := engine.FamilyID(d.ID)
+	for _, books := range []uint64{maxBookkeepingBytes, maxBookkeepingBytes + 1} {
+		k.size = size{Stored: 1 << 30, Bookkeeping: books}
+		for range 2 {
+			k.measure(t.Context(), k.view())
+		}
+		if err := k.write(put(1, 1, points)); errors.Is(err, base.ErrQuota) != (books > maxBookkeepingBytes) {
+			t.Errorf("with %d bytes: %v", books, err)
+		}
+		if err := k.write(put(1, 1, points, stateA)); !errors.Is(err, base.ErrQuota) {
+			t.Errorf("with a row of another state: %v", err)
+		}
+	}
+	if full := k.Full(k.view()); len(full) != 1 || full[0] != "a" {
+		t.Errorf("%q are at their cap", full)
+	}
+}
+
 func TestExpiredValuesAreFreedWithoutAWrite(t *testing.T) {
 	k := newKit(t, meta.Quota{Keyspace: "a", StoredBytes: 100})
 	k.size, k.live = size{Stored: 150}, 150
@@ -82,8 +128,9 @@ func TestMetricsShowLimitsUseAndRefusals(t *testing.T) {
 	k.must(registry.Register(k.Manager))
 	families, err := registry.Gather()
 	k.must(err)
-	want := map[string]float64{"limit a bytes_per_second": 1, "limit a stored_bytes": 100, "mutations_total a": 1, "written_bytes_total a": 7,
-		"stored_bytes a": 150, "refused_total rate a": 1, "refused_total stored_bytes a": 1}
+	want := map[string]float64{"limit a bytes_per_second": 1, "limit a stored_bytes": 100, "mutations_total a": 1,
+		"written_bytes_total a": 7,
+		"stored_bytes a":        150, "refused_total rate a": 1, "refused_total stored_bytes a": 1}
 	for _, f := range families {
 		for _, m := range f.GetMetric() {
 			name := strings.TrimPrefix(f.GetName(), "keelstate_quota_")

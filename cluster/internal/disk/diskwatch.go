@@ -13,9 +13,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/engine/state"
 	"github.com/keelstate/keelstate/internal/base"
-	"github.com/keelstate/keelstate/internal/state/branch"
 	"github.com/keelstate/keelstate/raftfsm"
 )
 
@@ -52,6 +52,8 @@ type Node interface {
 	OldestPendingSync() time.Duration
 	// Mute drops or lets through all Raft traffic.
 	Mute(on bool)
+	// Bookkeeping says whether a state holds what a job must write to free space.
+	Bookkeeping(engine.FamilyID) bool
 	// Shed hands every leadership to a node whose disk has space.
 	Shed()
 	Notify()
@@ -233,7 +235,7 @@ func (d *Watch) Sick() string {
 
 // Refuse refuses a write that adds data while the disk is nearly full.
 func (d *Watch) Refuse(req *raftfsm.Request) error {
-	if !d.Low.Load() || !adds(req) {
+	if !d.Low.Load() || !adds(req) || d.isBookkeeping(req) {
 		return nil
 	}
 	return &base.Error{Cause: base.ErrDiskFull, Ordinal: -1, RetryAfter: SpaceInterval,
@@ -247,7 +249,7 @@ func adds(req *raftfsm.Request) bool {
 		case m.Op == state.OpClear, m.Op == state.OpMapRemove, m.Op == state.OpWatermark:
 		case m.Op >= state.OpMapRemoveRange && m.Op != state.OpTimerSet: // removals, and a job's record of fixed size
 		case m.Op == state.OpListUpdate && len(m.Elements) == 0: // a clear
-		case m.Op == state.OpBranch && branch.ActionOf(m.Value).Frees():
+		case m.Op == state.OpBranch && !putsRows(m):
 		default:
 			return true
 		}

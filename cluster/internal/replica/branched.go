@@ -53,7 +53,8 @@ func (r *Replica) checkBranched() {
 	}
 	r.Spawn(func() {
 		defer r.sweeping.running.Store(false)
-		if err := r.sweeping.Round(sweeper.Shard{Machine: r.machine, Write: r.writeOwn, Ended: r.sessionEnded}); err != nil {
+		if err := r.sweeping.Round(sweeper.Shard{Machine: r.machine, Write: r.WriteOwn,
+			Ended: r.sessionEnded}); err != nil {
 			r.Logger.Debug("sweeping branched state", "error", r.Suspect(err))
 		}
 	})
@@ -65,8 +66,8 @@ func (r *Replica) sessionEnded(id base.SessionID) bool {
 	return err == nil && id < v.NextSessionID() && !v.SessionAlive(id)
 }
 
-// writeOwn logs a request of the leader's own, which has no session.
-func (r *Replica) writeOwn(req *raftfsm.Request) error {
+// WriteOwn logs a request of the leader's own, which has no session.
+func (r *Replica) WriteOwn(req *raftfsm.Request) error {
 	stamp, err := r.stampEntry()
 	if err != nil {
 		return err

@@ -118,7 +118,7 @@ func (r *Replica) checkFeeds(v *meta.View) {
 		defer r.feeding.trimming.Store(false)
 		clock, err := r.ttlClock()
 		if err == nil {
-			err = r.feeding.retention.Round(sweeper.Shard{Machine: r.machine, Write: r.writeOwn}, feeds, clock.NowMs())
+			err = r.feeding.retention.Round(sweeper.Shard{Machine: r.machine, Write: r.WriteOwn}, feeds, clock.NowMs())
 		}
 		if err != nil {
 			r.Logger.Debug("trimming change feeds", "error", r.Suspect(err))

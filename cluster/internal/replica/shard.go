@@ -15,6 +15,7 @@ import (
 	"github.com/keelstate/keelstate/engine/state"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/failpoint"
+	"github.com/keelstate/keelstate/internal/state/branch"
 	"github.com/keelstate/keelstate/keygroup"
 	"github.com/keelstate/keelstate/raftfsm"
 )
@@ -169,6 +170,11 @@ func (r *Replica) admit(ctx context.Context, route Route, req *raftfsm.Request) 
 		w.Items += len(m.Elements) + len(m.Entries) + len(m.Sources)
 		if m.Op == state.OpMergeAccumulator {
 			if err := v.RequireVersion(meta.VersionRescale, "importing an accumulator"); err != nil {
+				return w, err
+			}
+		}
+		if m.Op == state.OpBranch && branch.ActionOf(m.Value) == branch.Copy {
+			if err := v.RequireVersion(meta.Version5, "copying a mark"); err != nil {
 				return w, err
 			}
 		}

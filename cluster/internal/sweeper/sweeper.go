@@ -92,9 +92,8 @@ func (r round) request() *raftfsm.Request {
 }
 
 func (r round) add(req *raftfsm.Request, p branch.Partition, call branch.Call) error {
-	k, err := state.Layout{M: r.surveyed.M}.ParsePartition(p)
-	req.Mutations = append(req.Mutations, raftfsm.Mutation{Ordinal: uint32(len(req.Mutations)), Mutation: state.Mutation{
-		State: p.Family, Op: state.OpBranch, Group: k.Group, Key: k.Key, Namespace: k.Namespace, Value: call.Append(nil)}})
+	m, err := state.Layout{M: r.surveyed.M}.BranchMutation(p, call)
+	req.Mutations = append(req.Mutations, raftfsm.Mutation{Ordinal: uint32(len(req.Mutations)), Mutation: m})
 	return err
 }
 

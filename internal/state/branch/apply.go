@@ -40,6 +40,8 @@ func (p Partition) Apply(tx *engine.Txn, c *Call, rows []Row, st Stamp) error {
 		return x.write(c, rows)
 	case Mark:
 		return x.mark(c)
+	case Copy:
+		return x.copy(c)
 	case Sweep:
 		t, err := p.tree(tx, c.Number)
 		if err != nil || t == nil {
@@ -199,6 +201,16 @@ func (x *change) mark(c *Call) error {
 	last.step++
 	x.saveHolder(h)
 	return nil
+}
+
+// copy gives the new mark the path of its origin, so that releasing either leaves no garbage.
+func (x *change) copy(c *Call) error {
+	m, err := x.find(x.tx, true, c.Branch, 0)
+	if err != nil {
+		return err
+	}
+	m.ID, m.Label, m.CreatedMs = c.Mark, c.Label, x.st.ClockMs
+	return x.add(m, "branch.mark")
 }
 
 // remove is Release, Close and Expire.

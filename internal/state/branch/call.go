@@ -13,7 +13,7 @@ import (
 // Action is what a Call does. The numbers are part of the format.
 type Action uint8
 
-// The actions of clients, then those that only a leader proposes.
+// The actions. Only a leader proposes Expire and Sweep.
 const (
 	Open    Action = 1 // create Branch from Mark, or empty
 	Write   Action = 2 // put and delete rows on Branch
@@ -22,6 +22,7 @@ const (
 	Close   Action = 5 // remove Branch, if it exists
 	Expire  Action = 6 // remove Branch, if it has Number, whoever owns it
 	Sweep   Action = 7 // collect about Budget bytes of the tree that has Number
+	Copy    Action = 8 // create Mark from the mark that Branch names; from cluster version 5
 )
 
 // Limits. All replicas must refuse the same calls, so they are part of the format.
@@ -56,13 +57,10 @@ func ActionOf(call []byte) Action {
 	return Action(call[0] & 0x0f)
 }
 
-// Frees reports whether the action only removes data.
-func (a Action) Frees() bool { return a >= Release && a <= Sweep }
-
 // ParseCall reads and checks an encoded call. Its errors are base.ErrInvalid.
 func ParseCall(b []byte) (Call, error) {
 	c := Call{Action: ActionOf(b)}
-	if c.Action < Open || c.Action > Sweep {
+	if c.Action < Open || c.Action > Copy {
 		return c, base.Invalid("branch", "unknown call")
 	}
 	r := reader{b: b[1:]}
@@ -76,14 +74,18 @@ func ParseCall(b []byte) (Call, error) {
 func (c *Call) check() error {
 	const unused = "the operation has no such field"
 	a := c.Action
-	if a != Release && a != Sweep {
+	if a == Copy {
+		if err := checkID("branch.origin", c.Branch); err != nil {
+			return err
+		}
+	} else if a != Release && a != Sweep {
 		if err := checkID("branch.branch", c.Branch); err != nil {
 			return err
 		}
 	} else if c.Branch != "" {
 		return base.Invalid("branch.branch", unused)
 	}
-	if a == Mark || a == Release || a == Open && c.Mark != "" {
+	if a == Mark || a == Copy || a == Release || a == Open && c.Mark != "" {
 		if err := checkID("branch.mark", c.Mark); err != nil {
 			return err
 		}
@@ -91,7 +93,7 @@ func (c *Call) check() error {
 		return base.Invalid("branch.mark", unused)
 	}
 	switch {
-	case c.Label != "" && a != Open && a != Mark:
+	case c.Label != "" && a != Open && a != Mark && a != Copy:
 		return base.Invalid("branch.label", unused)
 	case len(c.Label) > MaxLabelBytes || !utf8.ValidString(c.Label):
 		return base.Invalid("branch.label", fmt.Sprintf("use at most %d bytes of UTF-8", MaxLabelBytes))

@@ -57,7 +57,17 @@ func TestGoldenCallsAndEntries(t *testing.T) {
 	}
 }
 
+var goldenCopy = Call{Action: Copy, Branch: "m1", Mark: "pin", Label: "point"}
+
+func TestGoldenCopy(t *testing.T) {
+	want, err := os.ReadFile("testdata/golden/v1/copy.txt")
+	if got := fmt.Sprintf("call %x\n", goldenCopy.Append(nil)); err != nil || got != string(want) {
+		t.Errorf("encoded as %s%v", got, err)
+	}
+}
+
 func FuzzCall(f *testing.F) {
+	f.Add(goldenCopy.Append(nil))
 	for _, c := range goldenCalls {
 		f.Add(c.call.Append(nil))
 	}

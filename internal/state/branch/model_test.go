@@ -43,6 +43,9 @@ func (h *history) step(n int) {
 	case op < 12 && c.branch != "":
 		h.do(Call{Action: Mark, Branch: c.branch, Mark: id, Number: c.writes})
 		h.live = append(h.live, &fullCopy{mark: id, rows: maps.Clone(c.rows)})
+	case op == 6 || op == 7:
+		h.do(Call{Action: Copy, Branch: c.mark, Mark: id})
+		h.live = append(h.live, &fullCopy{mark: id, rows: c.rows})
 	case op < 6:
 		h.open(id, c.mark)
 		h.live = append(h.live, &fullCopy{branch: id, rows: maps.Clone(c.rows)})

@@ -36,7 +36,12 @@ func (p Partition) Contents(r engine.Reader, branch, mark string, incarnation ui
 	if err != nil {
 		return nil, err
 	}
-	return &Contents{from: r, family: p.Family, space: p.rows(h.tree), path: h.path}, nil
+	return p.ContentsOf(r, h), nil
+}
+
+// ContentsOf is Contents for a holder that was read from r.
+func (p Partition) ContentsOf(r engine.Reader, h *Holder) *Contents {
+	return &Contents{from: r, family: p.Family, space: p.rows(h.tree), path: h.path}
 }
 
 // Get returns the value of a key. The row has no Key.

@@ -32,6 +32,9 @@ type Holder struct {
 	path    path
 }
 
+// Changed estimates the bytes that were written along the holder's path.
+func (h *Holder) Changed() uint64 { return h.changed }
+
 // Ancestry is the number of spans that the holder's path has.
 func (h *Holder) Ancestry() int { return len(h.path) }
 

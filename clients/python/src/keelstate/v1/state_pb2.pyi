@@ -12,6 +12,7 @@ MUTATION_OP_ACQUIRE: MutationOp
 MUTATION_OP_ADD: MutationOp
 MUTATION_OP_ADVANCE: MutationOp
 MUTATION_OP_BRANCH_CLOSE: MutationOp
+MUTATION_OP_BRANCH_COPY: MutationOp
 MUTATION_OP_BRANCH_MARK: MutationOp
 MUTATION_OP_BRANCH_OPEN: MutationOp
 MUTATION_OP_BRANCH_RELEASE: MutationOp
@@ -89,16 +90,18 @@ class Answer(_message.Message):
     def __init__(self, found: bool = ..., null: bool = ..., value: _Optional[bytes] = ..., version: _Optional[int] = ..., elements: _Optional[_Iterable[bytes]] = ..., entries: _Optional[_Iterable[_Union[MapEntry, _Mapping]]] = ..., next: _Optional[bytes] = ..., error: _Optional[_Union[_common_pb2.ErrorDetail, _Mapping]] = ..., event_time_ms: _Optional[int] = ..., key_groups: _Optional[_Union[_common_pb2.Range, _Mapping]] = ..., owners: _Optional[_Iterable[_Union[_jobs_pb2.GroupOwner, _Mapping]]] = ..., timers: _Optional[_Iterable[_Union[_jobs_pb2.Timer, _Mapping]]] = ..., changes: _Optional[_Iterable[_Union[_jobs_pb2.Change, _Mapping]]] = ..., feed_position: _Optional[_Union[_jobs_pb2.FeedPosition, _Mapping]] = ..., more: bool = ...) -> None: ...
 
 class BranchCall(_message.Message):
-    __slots__ = ["branch", "label", "mark", "writes"]
+    __slots__ = ["branch", "label", "mark", "origin", "writes"]
     BRANCH_FIELD_NUMBER: _ClassVar[int]
     LABEL_FIELD_NUMBER: _ClassVar[int]
     MARK_FIELD_NUMBER: _ClassVar[int]
+    ORIGIN_FIELD_NUMBER: _ClassVar[int]
     WRITES_FIELD_NUMBER: _ClassVar[int]
     branch: str
     label: str
     mark: str
+    origin: str
     writes: int
-    def __init__(self, branch: _Optional[str] = ..., mark: _Optional[str] = ..., label: _Optional[str] = ..., writes: _Optional[int] = ...) -> None: ...
+    def __init__(self, branch: _Optional[str] = ..., mark: _Optional[str] = ..., label: _Optional[str] = ..., writes: _Optional[int] = ..., origin: _Optional[str] = ...) -> None: ...
 
 class BranchQuery(_message.Message):
     __slots__ = ["branch", "end", "keys", "mark", "start"]
