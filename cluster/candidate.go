@@ -99,7 +99,8 @@ func (n *Node) probeCandidate(ctx context.Context, v *meta.View, node base.NodeI
 	case errors.Is(err, transport.ErrNoHandshake):
 		why = "does not answer like a Raft port; give its --raft-addr, not its gRPC, HTTP or gossip address"
 	case err != nil && !errors.Is(err, base.ErrInvalid): // older builds find a probe invalid
-		why = fmt.Sprintf("cannot be reached from node %s (%v); start it on an empty data directory, and give its --raft-addr as %s=HOST:PORT", n.opts.NodeID, err, node)
+		why = fmt.Sprintf("%s %s (%v); start it on an empty data directory, and give its --raft-addr as %s=HOST:PORT",
+			base.CandidateUnreachable, n.opts.NodeID, err, node)
 	case id.Node != node:
 		why = fmt.Sprintf("calls itself %q; correct the id or the address", id.Node)
 	case id.Cluster == cluster.ID:

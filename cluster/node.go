@@ -28,6 +28,7 @@ import (
 	"github.com/keelstate/keelstate/cluster/raftlog"
 	"github.com/keelstate/keelstate/cluster/transport"
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/jobs"
 	"github.com/keelstate/keelstate/internal/quota"
 	"github.com/keelstate/keelstate/internal/vfs"
 )
@@ -67,6 +68,7 @@ type Node struct {
 	backup    *backup.Manager
 	recovery  *recovery.Manager
 	quotas    *quota.Manager
+	jobs      *jobs.Manager
 	rescales  *driver.Driver
 	restores  restorePlans
 	addresses addrbook.Book
@@ -112,6 +114,7 @@ func New(o Options) (*Node, error) {
 	n.backup = n.newBackup()
 	n.recovery = n.newRecovery()
 	n.rescales = n.newRescales()
+	n.jobs = n.newJobs()
 	n.quotas = quota.New(quotaHost{replicaHost{backupHost{n}}}, quota.Options{Adds: disk.Adds, Interval: o.CheckInterval, Logger: n.logger})
 	ok := false
 	defer func() {
@@ -133,7 +136,8 @@ func New(o Options) (*Node, error) {
 		return nil, fmt.Errorf("registering metrics: %w", err)
 	}
 	if o.Registerer != nil {
-		if err := errors.Join(o.Registerer.Register(&collector{node: n}), o.Registerer.Register(n.quotas)); err != nil {
+		register := o.Registerer.Register
+		if err := errors.Join(register(&collector{node: n}), register(n.quotas), register(n.jobs)); err != nil {
 			return nil, fmt.Errorf("registering metrics: %w", err)
 		}
 	}
@@ -213,6 +217,7 @@ func (n *Node) Start() error {
 	n.spawn(n.backup.CheckpointLoop)
 	n.spawn(func() { n.recovery.Run(n.ctx) })
 	n.spawn(func() { n.quotas.Run(n.ctx) })
+	n.spawn(func() { n.jobs.Run(n.ctx) })
 	return nil
 }
 

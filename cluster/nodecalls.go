@@ -10,6 +10,7 @@ import (
 	"github.com/keelstate/keelstate/cluster/internal/upgrade"
 	"github.com/keelstate/keelstate/cluster/transport"
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/jobs"
 	"github.com/keelstate/keelstate/internal/store/memory"
 )
 
@@ -42,6 +43,7 @@ const (
 	methodMemory        = uint8(29)
 	methodRecovery      = uint8(32)
 	methodQuota         = uint8(33)
+	methodJobs          = jobs.Method
 )
 
 // answerPoll answers the term polls of other nodes from memory.
@@ -103,6 +105,7 @@ func (n *Node) openTransport() error {
 	t.Handle(methodRescale, n.serveRescale)
 	t.Handle(methodRecovery, n.recovery.Serve)
 	t.Handle(methodQuota, n.quotas.Serve)
+	t.Handle(methodJobs, n.jobs.Serve)
 	t.Handle(methodMemory, n.serveMemory)
 	t.Handle(methodExplain, n.serveExplain)
 	t.Handle(methodActivity, n.overview.ServeActivity)

@@ -16,7 +16,7 @@ import (
 // no quorum: it uses the local copy of the metadata and the nodes that answer.
 func (n *Node) Overview(ctx context.Context) *console.Overview {
 	self := string(n.opts.NodeID)
-	_, survey, err := n.askNodes(ctx)
+	_, survey, err := n.askNodesAndJobs(ctx)
 	switch {
 	case err != nil && n.Identity().Cluster == "":
 		return console.Uninitialized(self, n.opts.GRPCAddr, n.emptyNodes())

@@ -18,6 +18,7 @@ import (
 	"github.com/keelstate/keelstate/cluster/internal/upgrade"
 	"github.com/keelstate/keelstate/cluster/internal/witness"
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/jobs"
 )
 
 // What a node and its cluster say about themselves: status, readiness and liveness.
@@ -128,13 +129,24 @@ func (n *Node) Live() error {
 
 // Status asks every node of the cluster; those that do not answer are named.
 func (n *Node) Status(ctx context.Context) (*ClusterStatus, error) {
-	st, survey, err := n.askNodes(ctx)
+	st, survey, err := n.askNodesAndJobs(ctx)
 	if err != nil {
 		return nil, err
 	}
 	d := survey.Diagnose()
 	st.Problems, st.Warnings, st.LostQuorum, st.DownFor = d.Problems, d.Warnings, d.LostQuorum, survey.SilentFor()
 	return st, nil
+}
+
+// askNodesAndJobs is askNodes with the jobs in the survey.
+func (n *Node) askNodesAndJobs(ctx context.Context) (*ClusterStatus, *health.Survey, error) {
+	recent := make(chan *jobs.Listing, 1)
+	go func() { recent <- n.jobs.Recent(ctx) }()
+	st, survey, err := n.askNodes(ctx)
+	if listing := <-recent; err == nil {
+		survey.Jobs, survey.FullKeyspaces = *listing, n.quotas.Full(survey.View)
+	}
+	return st, survey, err
 }
 
 // askNodes returns a status without conclusions, and the same as a survey.

@@ -313,6 +313,7 @@ type Topology struct {
 	Engine           string                 `protobuf:"bytes,7,opt,name=engine,proto3" json:"engine,omitempty"`
 	AnsweredBy       string                 `protobuf:"bytes,8,opt,name=answered_by,json=answeredBy,proto3" json:"answered_by,omitempty"` // node id
 	SystemLeaderHint string                 `protobuf:"bytes,9,opt,name=system_leader_hint,json=systemLeaderHint,proto3" json:"system_leader_hint,omitempty"`
+	ClusterVersion   uint32                 `protobuf:"varint,10,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"` // 0 from a node that supports no version above 4
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -408,6 +409,13 @@ func (x *Topology) GetSystemLeaderHint() string {
 		return x.SystemLeaderHint
 	}
 	return ""
+}
+
+func (x *Topology) GetClusterVersion() uint32 {
+	if x != nil {
+		return x.ClusterVersion
+	}
+	return 0
 }
 
 type DeclareStateRequest struct {
@@ -978,7 +986,7 @@ const file_keelstate_v1_cluster_proto_rawDesc = "" +
 	"\x05birth\x18\x04 \x01(\x04R\x05birth\x121\n" +
 	"\breplicas\x18\x05 \x03(\v2\x15.keelstate.v1.ReplicaR\breplicas\x12\x1f\n" +
 	"\vleader_hint\x18\x06 \x01(\tR\n" +
-	"leaderHint\"\xc4\x02\n" +
+	"leaderHint\"\xed\x02\n" +
 	"\bTopology\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1a\n" +
@@ -991,7 +999,9 @@ const file_keelstate_v1_cluster_proto_rawDesc = "" +
 	"\x06engine\x18\a \x01(\tR\x06engine\x12\x1f\n" +
 	"\vanswered_by\x18\b \x01(\tR\n" +
 	"answeredBy\x12,\n" +
-	"\x12system_leader_hint\x18\t \x01(\tR\x10systemLeaderHint\"R\n" +
+	"\x12system_leader_hint\x18\t \x01(\tR\x10systemLeaderHint\x12'\n" +
+	"\x0fcluster_version\x18\n" +
+	" \x01(\rR\x0eclusterVersion\"R\n" +
 	"\x13DeclareStateRequest\x12;\n" +
 	"\vdeclaration\x18\x01 \x01(\v2\x19.keelstate.v1.DeclarationR\vdeclaration\"\x89\x01\n" +
 	"\x14DeclareStateResponse\x12;\n" +

@@ -56,6 +56,9 @@ var rules = map[string]rule{
 	"/keelstate.v1.Quotas/ListQuotas": readers,
 	"/keelstate.v1.Quotas/SetQuota":   admins | audited,
 
+	"/keelstate.v1.JobControl/ListJobs": readers,
+	"/keelstate.v1.JobControl/DropJob":  writers | audited,
+
 	"/keelstate.v1.Checkpoints/ListParticipants":      writers,
 	"/keelstate.v1.Checkpoints/GetParticipant":        writers,
 	"/keelstate.v1.Checkpoints/WaitCheckpoint":        writers,

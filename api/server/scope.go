@@ -50,6 +50,8 @@ func (c *caller) checkScope(request any) error {
 		return c.checkListing(r.GetKeyspace())
 	case *keelstatepb.ListQuotasRequest:
 		return c.checkListing(r.GetKeyspace())
+	case *keelstatepb.ListJobsRequest:
+		return c.checkListing(r.GetKeyspace())
 	case *keelstatepb.ListNonKeyedRequest:
 		return c.checkListing(keyspaceOfName(r.GetName()))
 	case *keelstatepb.KeepAliveSessionRequest:
@@ -107,6 +109,10 @@ func (c *caller) filter(reply any) {
 		r.Declarations = slices.DeleteFunc(r.Declarations, func(d *keelstatepb.Declaration) bool { return !c.Identity.CanRead(d.GetKeyspace()) })
 	case *keelstatepb.ListQuotasResponse:
 		r.Quotas = slices.DeleteFunc(r.Quotas, func(q *keelstatepb.KeyspaceQuota) bool { return !c.Identity.CanRead(q.GetKeyspace()) })
+	case *keelstatepb.ListJobsResponse:
+		r.Jobs = slices.DeleteFunc(r.Jobs, func(j *keelstatepb.JobInfo) bool {
+			return !c.Identity.CanRead(j.GetKeyspace())
+		})
 	case *keelstatepb.ListNonKeyedResponse:
 		r.States = slices.DeleteFunc(r.States, func(s *keelstatepb.NonKeyedInfo) bool { return hidden(s.GetState().GetName()) })
 	case *keelstatepb.ListParticipantsResponse:

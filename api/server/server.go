@@ -190,6 +190,9 @@ func New(b Backend, o Options) (*Server, error) {
 	if t, ok := b.(tuner); ok {
 		keelstatepb.RegisterTuningServer(s.grpc, &tuningService{backend: t})
 	}
+	if j, ok := b.(jobBackend); ok {
+		keelstatepb.RegisterJobControlServer(s.grpc, &jobService{jobs: j.Jobs()})
+	}
 	if q, ok := b.(quotaBackend); ok {
 		s.quotas = q.Quotas()
 		keelstatepb.RegisterQuotasServer(s.grpc, &quotaService{quotas: s.quotas})

@@ -38,6 +38,7 @@ const (
 	kindOperation  = "operation"
 	kindCounter    = "counter"
 	kindQuota      = "quota"
+	kindIdlePoint  = "idle-point"
 
 	kindCheckpoint      = "checkpoint"
 	kindCheckpointShard = "checkpoint-shard"

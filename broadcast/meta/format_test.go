@@ -38,6 +38,7 @@ func goldenRecords() map[string]struct {
 			Recovery: ClusterRecovery{Operation: 9, Incarnation: 3, Epoch: 5, Content: 2, Sequence: 1_700_000_000_000_000}}},
 		"keyspace":    {kindKeyspace, &Keyspace{Name: "origin", KeyType: "tuple(string,int32)"}},
 		"quota":       {kindQuota, &Quota{Keyspace: "origin", MutationsPerSecond: 1000, BytesPerSecond: 1 << 20, StoredBytes: MaxQuotaLimit, NonKeyedBytes: 4096}},
+		"idle-point":  {kindIdlePoint, &IdlePoint{Point: "0123abcd", Incarnation: 2, IdleMs: 3_600_000}},
 		"state":       {kindState, &decl},
 		"dropped":     {kindDropped, &dropped},
 		"session":     {kindSession, &Session{ID: 1<<64 - 2, LeaseMs: 30000, ExpiresMs: 1_700_000_030_000}},

@@ -30,6 +30,7 @@ const (
 	hasPositions
 	hasRestored
 	hasQuotas
+	hasIdlePoints
 )
 
 // publish returns the tables with copies of those in dirty, and old's for the
@@ -50,6 +51,9 @@ func (t *tables) publish(old tables, dirty kindSet) tables {
 	}
 	if dirty&hasQuotas != 0 {
 		old.quotas = t.quotas.Copy()
+	}
+	if dirty&hasIdlePoints != 0 {
+		old.idlePoints = t.idlePoints.Copy()
 	}
 	if dirty&hasStates != 0 {
 		old.states, old.statesByID = t.states.Copy(), t.statesByID.Copy()
@@ -111,6 +115,11 @@ func (t *tables) setKind(kind, rest string, value []byte, rev base.Revision) (ki
 		err := decode(kind, value, rec)
 		t.keyspaces.Set(rest, rec)
 		return hasKeyspaces, same(err, rest, rec.Name)
+	case kindIdlePoint:
+		rec := &IdlePoint{}
+		err := decode(kind, value, rec)
+		t.idlePoints.Set(rest, rec)
+		return hasIdlePoints, same(err, rest, rec.Point)
 	case kindQuota:
 		rec := &Quota{}
 		err := decode(kind, value, rec)
@@ -216,6 +225,9 @@ func (t *tables) remove(key string) (kindSet, error) {
 	case kindKeyspace:
 		t.keyspaces.Delete(rest)
 		return hasKeyspaces, nil
+	case kindIdlePoint:
+		t.idlePoints.Delete(rest)
+		return hasIdlePoints, nil
 	case kindQuota:
 		t.quotas.Delete(rest)
 		return hasQuotas, nil

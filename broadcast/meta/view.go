@@ -32,6 +32,7 @@ type tables struct {
 	shards     *btree.Map[uint64, *Shard]
 	keyspaces  *btree.Map[string, *Keyspace]
 	quotas     *btree.Map[string, *Quota]
+	idlePoints *btree.Map[string, *IdlePoint]
 	states     *btree.Map[string, *Declaration]
 	statesByID *btree.Map[uint32, *Declaration]
 	dropped    *btree.Map[uint32, *Declaration]
@@ -61,6 +62,7 @@ func newTables() tables {
 		ended: btree.NewMap[string, *EndedSession](tableDegree), endedByID: btree.NewMap[uint64, *EndedSession](tableDegree),
 		operations:       btree.NewMap[uint64, *Operation](tableDegree),
 		quotas:           btree.NewMap[string, *Quota](tableDegree),
+		idlePoints:       btree.NewMap[string, *IdlePoint](tableDegree),
 		checkpointTables: newCheckpointTables(),
 	}
 }

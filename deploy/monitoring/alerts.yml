@@ -128,6 +128,40 @@ groups:
           summary: "Calls from {{ $labels.instance }} to the object store keep failing."
           runbook_url: https://github.com/keelstate/keelstate/blob/main/docs/operations.md#failing-checkpoints
 
+      - alert: KeelstateJobStalled
+        expr: max by (job) (keelstate_job_alerts{alert="stalled"}) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "A job has stopped making progress."
+          runbook_url: https://github.com/keelstate/keelstate/blob/main/docs/operations.md#stalled-job
+
+      - alert: KeelstateNoResumePoint
+        expr: max by (job) (keelstate_job_alerts{alert="no-resume-point"}) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "A Flink job has no recent resume point."
+          runbook_url: https://github.com/keelstate/keelstate/blob/main/docs/operations.md#no-recent-resume-point
+
+      - alert: KeelstateMarksPileUp
+        expr: max by (job) (keelstate_job_alerts{alert="marks-pile-up"}) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The marks of a Flink job pile up."
+          runbook_url: https://github.com/keelstate/keelstate/blob/main/docs/operations.md#marks-pile-up
+
+      - alert: KeelstateKeyspaceFull
+        expr: |
+          max by (job, keyspace) (keelstate_quota_stored_bytes)
+          > max by (job, keyspace) (keelstate_quota_limit{limit="stored_bytes"})
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Keyspace {{ $labels.keyspace }} is at its cap."
+          runbook_url: https://github.com/keelstate/keelstate/blob/main/docs/operations.md#keyspace-at-its-cap
+
       - alert: KeelstateOperationStuck
         expr: min by (job) (keelstate_operation_idle_seconds) > 3600
         for: 5m

@@ -306,3 +306,59 @@ tests:
             exp_annotations:
               summary: The certificate of n1 or its CA expires within 7 days.
               runbook_url: https://github.com/keelstate/keelstate/blob/main/docs/operations.md#expiring-certificate
+
+  - interval: 1m
+    input_series:
+      - {series: 'keelstate_job_alerts{job="ks",instance="n1",alert="stalled"}', values: 0x4 1x10}
+      - {series: 'keelstate_job_alerts{job="other",instance="n1",alert="another"}', values: 1x15}
+    alert_rule_test:
+      - {alertname: KeelstateJobStalled, eval_time: 6m, exp_alerts: []}
+      - alertname: KeelstateJobStalled
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ks}
+            exp_annotations:
+              summary: A job has stopped making progress.
+              runbook_url: https://github.com/keelstate/keelstate/blob/main/docs/operations.md#stalled-job
+
+  - interval: 1m
+    input_series:
+      - {series: 'keelstate_job_alerts{job="ks",instance="n1",alert="no-resume-point"}', values: 0x4 1x10}
+      - {series: 'keelstate_job_alerts{job="other",instance="n1",alert="another"}', values: 1x15}
+    alert_rule_test:
+      - {alertname: KeelstateNoResumePoint, eval_time: 6m, exp_alerts: []}
+      - alertname: KeelstateNoResumePoint
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ks}
+            exp_annotations:
+              summary: A Flink job has no recent resume point.
+              runbook_url: https://github.com/keelstate/keelstate/blob/main/docs/operations.md#no-recent-resume-point
+
+  - interval: 1m
+    input_series:
+      - {series: 'keelstate_job_alerts{job="ks",instance="n1",alert="marks-pile-up"}', values: 0x4 1x10}
+      - {series: 'keelstate_job_alerts{job="other",instance="n1",alert="another"}', values: 1x15}
+    alert_rule_test:
+      - {alertname: KeelstateMarksPileUp, eval_time: 6m, exp_alerts: []}
+      - alertname: KeelstateMarksPileUp
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ks}
+            exp_annotations:
+              summary: The marks of a Flink job pile up.
+              runbook_url: https://github.com/keelstate/keelstate/blob/main/docs/operations.md#marks-pile-up
+
+  - interval: 1m
+    input_series:
+      - {series: 'keelstate_quota_stored_bytes{job="ks",instance="n1",keyspace="shop"}', values: 900x4 1100x10}
+      - {series: 'keelstate_quota_limit{job="ks",instance="n1",keyspace="shop",limit="stored_bytes"}', values: 1000x15}
+    alert_rule_test:
+      - {alertname: KeelstateKeyspaceFull, eval_time: 6m, exp_alerts: []}
+      - alertname: KeelstateKeyspaceFull
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ks, keyspace: shop}
+            exp_annotations:
+              summary: Keyspace shop is at its cap.
+              runbook_url: https://github.com/keelstate/keelstate/blob/main/docs/operations.md#keyspace-at-its-cap

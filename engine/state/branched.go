@@ -165,6 +165,13 @@ func (l Layout) ParsePartition(p branch.Partition) (ParsedKey, error) {
 	return l.ParseKey(KindValue, append(bytes.Clone(p.Group), p.Name...))
 }
 
+// BranchMutation returns the mutation that makes a call in a partition.
+func (l Layout) BranchMutation(p branch.Partition, call branch.Call) (Mutation, error) {
+	k, err := l.ParsePartition(p)
+	return Mutation{State: p.Family, Op: OpBranch, Group: k.Group, Key: k.Key, Namespace: k.Namespace,
+		Value: call.Append(nil)}, err
+}
+
 // scanHolders is Scan for a branched state.
 func (l Layout) scanHolders(r engine.Reader, d *Declaration, q *ScanQuery) (items []ScanItem, next []byte, err error) {
 	switch {

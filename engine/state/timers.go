@@ -137,6 +137,15 @@ func (l Layout) firstTimers(r engine.Reader, d *Declaration, groups keygroup.Ran
 	return first, err
 }
 
+// FirstTimerMs returns the time of the earliest timer in some key groups, at least 1, or 0 if there is none.
+func (l Layout) FirstTimerMs(r engine.Reader, d *Declaration, groups keygroup.Range) (uint64, error) {
+	first, err := l.firstTimers(r, d, groups)
+	if err != nil || len(first) == 0 {
+		return 0, err
+	}
+	return max(slices.MinFunc(first, byTime).TimeMs, 1), nil
+}
+
 func byTime(a, b Timer) int { return cmp.Compare(a.TimeMs, b.TimeMs) }
 
 func validateDueTimers(d *Declaration, g *GroupQuery) error {

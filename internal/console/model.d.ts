@@ -13,7 +13,29 @@ interface Overview {
   states?: State[];
   checkpoints?: Checkpoint[];
   operations?: Operation[];
+  jobs: Jobs;
   activity: Activity;
+}
+
+interface Jobs {
+  rows?: Job[];
+  total: number;
+  partial?: boolean;
+}
+
+interface Job {
+  keyspace: string;
+  name: string;
+  flinkId?: string;
+  running: boolean;
+  bytes: number;
+  rowsPerSecond?: number;
+  progressMs: number;
+  pointMs: number;
+  backupPointMs: number;
+  unreferencedMarks: number;
+  overdueTimerMs: number;
+  alerts?: string[];
 }
 
 interface Problem {

@@ -24,6 +24,7 @@ type Overview struct {
 	States      []State      `json:"states,omitempty"`
 	Checkpoints []Checkpoint `json:"checkpoints,omitempty"`
 	Operations  []Operation  `json:"operations,omitempty"`
+	Jobs        Jobs         `json:"jobs"`
 	Activity    Activity     `json:"activity"`
 }
 

@@ -25,7 +25,7 @@ const (
 // findings returns the shards with too few replicas, and the warnings.
 func (s *Survey) findings() []console.Problem {
 	warnings := slices.Concat(s.lowReplication(), s.zoneRisks(), s.shardClocks(), s.nodeWarnings(),
-		s.waitingOperations(), s.unfinishedUpgrade())
+		s.waitingOperations(), s.unfinishedUpgrade(), s.jobWarnings())
 	for i := range warnings {
 		warnings[i].Warning = true
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/keelstate/keelstate/cluster/internal/upgrade"
 	"github.com/keelstate/keelstate/cluster/internal/witness"
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/jobs"
 )
 
 // Survey is what one node has learned about its cluster.
@@ -23,6 +24,9 @@ type Survey struct {
 	AnsweredBy  base.NodeID
 	// NowMs is the wall clock of the node that asked.
 	NowMs uint64
+	// Jobs is their last regular survey. FullKeyspaces are at their cap.
+	Jobs          jobs.Listing
+	FullKeyspaces []string
 }
 
 // Group is a Raft group as it should be. Lo and Hi are a shard's key groups.

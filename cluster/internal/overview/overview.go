@@ -46,7 +46,7 @@ func (b *Builder) Build(ctx context.Context, st *health.Survey) *console.Overvie
 	v, c := st.View, st.View.Cluster()
 	o := &console.Overview{Cluster: string(c.ID), AnsweredBy: string(st.AnsweredBy), Engine: c.Engine,
 		KeyGroups: c.KeyGroups, Replication: c.Replication, Problems: st.Diagnose().Console,
-		Nodes: nodes(st), Groups: groups(st), Checkpoints: checkpoints(v),
+		Jobs: jobTable(st.Jobs), Nodes: nodes(st), Groups: groups(st), Checkpoints: checkpoints(v),
 		Operations: b.operations(ctx, v), States: b.states(ctx, st), Activity: b.activity(ctx, st)}
 	o.Diagnose()
 	return o

@@ -5,13 +5,16 @@ import { byId, show } from "./dom.js";
 import { time } from "./format.js";
 import { showHealth, showSummary, showVerdict } from "./health.js";
 import { showHeatMap } from "./heatmap.js";
+import { showJobs } from "./jobs.js";
 import { showShards } from "./shards.js";
 import { showBranched, showCheckpoints, showOperations, showStates } from "./tables.js";
 
 /** The same as PollInterval in handler.go. */
 const POLL_MS = 2000;
 const TIMEOUT_MS = 10_000;
-const PANELS = [showSummary, showShards, showCharts, showHeatMap, showStates, showBranched, showCheckpoints, showOperations];
+const PANELS = [
+  showSummary, showJobs, showShards, showCharts, showHeatMap, showStates, showBranched, showCheckpoints, showOperations,
+];
 
 let paused = false;
 let updatedAt = 0;

@@ -45,7 +45,7 @@ const (
 var concurrent = []string{
 	"api/server", "broadcast", "client", "cluster", "engine", "raftfsm", "internal/net/memnet", "internal/vfs",
 	"internal/store/accel", "internal/console/activity", "internal/net/certs", "internal/net/connlimit", "internal/console", "cmd/internal/bulk",
-	"snapshot", "objectstore", "internal/quota", "internal/store/gaps",
+	"snapshot", "objectstore", "internal/quota", "internal/store/gaps", "internal/jobs",
 }
 
 // sequential are those of them that start goroutines only in tests with "Concurrent" in

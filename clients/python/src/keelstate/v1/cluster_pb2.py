@@ -14,7 +14,7 @@ _sym_db = _symbol_database.Default()
 from keelstate.v1 import common_pb2 as keelstate_dot_v1_dot_common__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1akeelstate/v1/cluster.proto\x12\x0ckeelstate.v1\x1a\x19keelstate/v1/common.proto\"*\n\x12GetTopologyRequest\x12\x14\n\x0cmin_revision\x18\x01 \x01(\x04\"\x80\x01\n\x04Node\x12\n\n\x02id\x18\x01 \x01(\t\x12\x14\n\x0cgrpc_address\x18\x02 \x01(\t\x12\x14\n\x0craft_address\x18\x03 \x01(\t\x12\x14\n\x0chttp_address\x18\x04 \x01(\t\x12\x0c\n\x04zone\x18\x05 \x01(\t\x12\r\n\x05state\x18\x06 \x01(\t\x12\r\n\x05\x61live\x18\x07 \x01(\x08\":\n\x07Replica\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x12\n\nreplica_id\x18\x02 \x01(\t\x12\r\n\x05voter\x18\x03 \x01(\x08\"\x93\x01\n\x05Shard\x12\n\n\x02id\x18\x01 \x01(\x04\x12\"\n\x05range\x18\x02 \x01(\x0b\x32\x13.keelstate.v1.Range\x12\r\n\x05\x65poch\x18\x03 \x01(\x04\x12\r\n\x05\x62irth\x18\x04 \x01(\x04\x12\'\n\x08replicas\x18\x05 \x03(\x0b\x32\x15.keelstate.v1.Replica\x12\x13\n\x0bleader_hint\x18\x06 \x01(\t\"\xe2\x01\n\x08Topology\x12\x12\n\ncluster_id\x18\x01 \x01(\t\x12\x10\n\x08revision\x18\x02 \x01(\x04\x12\x13\n\x0bincarnation\x18\x03 \x01(\x04\x12\x12\n\nkey_groups\x18\x04 \x01(\r\x12!\n\x05nodes\x18\x05 \x03(\x0b\x32\x12.keelstate.v1.Node\x12#\n\x06shards\x18\x06 \x03(\x0b\x32\x13.keelstate.v1.Shard\x12\x0e\n\x06\x65ngine\x18\x07 \x01(\t\x12\x13\n\x0b\x61nswered_by\x18\x08 \x01(\t\x12\x1a\n\x12system_leader_hint\x18\t \x01(\t\"E\n\x13\x44\x65\x63lareStateRequest\x12.\n\x0b\x64\x65\x63laration\x18\x01 \x01(\x0b\x32\x19.keelstate.v1.Declaration\"i\n\x14\x44\x65\x63lareStateResponse\x12.\n\x0b\x64\x65\x63laration\x18\x01 \x01(\x0b\x32\x19.keelstate.v1.Declaration\x12\x0f\n\x07\x63reated\x18\x02 \x01(\x08\x12\x10\n\x08revision\x18\x03 \x01(\x04\"2\n\x10\x44ropStateRequest\x12\x10\n\x08keyspace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"%\n\x11\x44ropStateResponse\x12\x10\n\x08revision\x18\x01 \x01(\x04\"P\n\x11ListStatesRequest\x12\x10\n\x08keyspace\x18\x01 \x01(\t\x12\x10\n\x08\x62ranched\x18\x02 \x01(\x08\x12\x17\n\x0fjobs_and_timers\x18\x03 \x01(\x08\"W\n\x12ListStatesResponse\x12/\n\x0c\x64\x65\x63larations\x18\x01 \x03(\x0b\x32\x19.keelstate.v1.Declaration\x12\x10\n\x08revision\x18\x02 \x01(\x04\"&\n\x12OpenSessionRequest\x12\x10\n\x08lease_ms\x18\x01 \x01(\r\"9\n\x07Session\x12\n\n\x02id\x18\x01 \x01(\x04\x12\x10\n\x08lease_ms\x18\x02 \x01(\r\x12\x10\n\x08revision\x18\x03 \x01(\x04\"%\n\x17KeepAliveSessionRequest\x12\n\n\x02id\x18\x01 \x01(\x04\"!\n\x13\x43loseSessionRequest\x12\n\n\x02id\x18\x01 \x01(\x04\"\x16\n\x14\x43loseSessionResponse2\x86\x05\n\x07\x43luster\x12G\n\x0bGetTopology\x12 .keelstate.v1.GetTopologyRequest\x1a\x16.keelstate.v1.Topology\x12K\n\rWatchTopology\x12 .keelstate.v1.GetTopologyRequest\x1a\x16.keelstate.v1.Topology0\x01\x12U\n\x0c\x44\x65\x63lareState\x12!.keelstate.v1.DeclareStateRequest\x1a\".keelstate.v1.DeclareStateResponse\x12L\n\tDropState\x12\x1e.keelstate.v1.DropStateRequest\x1a\x1f.keelstate.v1.DropStateResponse\x12O\n\nListStates\x12\x1f.keelstate.v1.ListStatesRequest\x1a .keelstate.v1.ListStatesResponse\x12\x46\n\x0bOpenSession\x12 .keelstate.v1.OpenSessionRequest\x1a\x15.keelstate.v1.Session\x12P\n\x10KeepAliveSession\x12%.keelstate.v1.KeepAliveSessionRequest\x1a\x15.keelstate.v1.Session\x12U\n\x0c\x43loseSession\x12!.keelstate.v1.CloseSessionRequest\x1a\".keelstate.v1.CloseSessionResponseB<Z:github.com/keelstate/keelstate/api/keelstatepb;keelstatepbb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1akeelstate/v1/cluster.proto\x12\x0ckeelstate.v1\x1a\x19keelstate/v1/common.proto\"*\n\x12GetTopologyRequest\x12\x14\n\x0cmin_revision\x18\x01 \x01(\x04\"\x80\x01\n\x04Node\x12\n\n\x02id\x18\x01 \x01(\t\x12\x14\n\x0cgrpc_address\x18\x02 \x01(\t\x12\x14\n\x0craft_address\x18\x03 \x01(\t\x12\x14\n\x0chttp_address\x18\x04 \x01(\t\x12\x0c\n\x04zone\x18\x05 \x01(\t\x12\r\n\x05state\x18\x06 \x01(\t\x12\r\n\x05\x61live\x18\x07 \x01(\x08\":\n\x07Replica\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x12\n\nreplica_id\x18\x02 \x01(\t\x12\r\n\x05voter\x18\x03 \x01(\x08\"\x93\x01\n\x05Shard\x12\n\n\x02id\x18\x01 \x01(\x04\x12\"\n\x05range\x18\x02 \x01(\x0b\x32\x13.keelstate.v1.Range\x12\r\n\x05\x65poch\x18\x03 \x01(\x04\x12\r\n\x05\x62irth\x18\x04 \x01(\x04\x12\'\n\x08replicas\x18\x05 \x03(\x0b\x32\x15.keelstate.v1.Replica\x12\x13\n\x0bleader_hint\x18\x06 \x01(\t\"\xfb\x01\n\x08Topology\x12\x12\n\ncluster_id\x18\x01 \x01(\t\x12\x10\n\x08revision\x18\x02 \x01(\x04\x12\x13\n\x0bincarnation\x18\x03 \x01(\x04\x12\x12\n\nkey_groups\x18\x04 \x01(\r\x12!\n\x05nodes\x18\x05 \x03(\x0b\x32\x12.keelstate.v1.Node\x12#\n\x06shards\x18\x06 \x03(\x0b\x32\x13.keelstate.v1.Shard\x12\x0e\n\x06\x65ngine\x18\x07 \x01(\t\x12\x13\n\x0b\x61nswered_by\x18\x08 \x01(\t\x12\x1a\n\x12system_leader_hint\x18\t \x01(\t\x12\x17\n\x0f\x63luster_version\x18\n \x01(\r\"E\n\x13\x44\x65\x63lareStateRequest\x12.\n\x0b\x64\x65\x63laration\x18\x01 \x01(\x0b\x32\x19.keelstate.v1.Declaration\"i\n\x14\x44\x65\x63lareStateResponse\x12.\n\x0b\x64\x65\x63laration\x18\x01 \x01(\x0b\x32\x19.keelstate.v1.Declaration\x12\x0f\n\x07\x63reated\x18\x02 \x01(\x08\x12\x10\n\x08revision\x18\x03 \x01(\x04\"2\n\x10\x44ropStateRequest\x12\x10\n\x08keyspace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"%\n\x11\x44ropStateResponse\x12\x10\n\x08revision\x18\x01 \x01(\x04\"P\n\x11ListStatesRequest\x12\x10\n\x08keyspace\x18\x01 \x01(\t\x12\x10\n\x08\x62ranched\x18\x02 \x01(\x08\x12\x17\n\x0fjobs_and_timers\x18\x03 \x01(\x08\"W\n\x12ListStatesResponse\x12/\n\x0c\x64\x65\x63larations\x18\x01 \x03(\x0b\x32\x19.keelstate.v1.Declaration\x12\x10\n\x08revision\x18\x02 \x01(\x04\"&\n\x12OpenSessionRequest\x12\x10\n\x08lease_ms\x18\x01 \x01(\r\"9\n\x07Session\x12\n\n\x02id\x18\x01 \x01(\x04\x12\x10\n\x08lease_ms\x18\x02 \x01(\r\x12\x10\n\x08revision\x18\x03 \x01(\x04\"%\n\x17KeepAliveSessionRequest\x12\n\n\x02id\x18\x01 \x01(\x04\"!\n\x13\x43loseSessionRequest\x12\n\n\x02id\x18\x01 \x01(\x04\"\x16\n\x14\x43loseSessionResponse2\x86\x05\n\x07\x43luster\x12G\n\x0bGetTopology\x12 .keelstate.v1.GetTopologyRequest\x1a\x16.keelstate.v1.Topology\x12K\n\rWatchTopology\x12 .keelstate.v1.GetTopologyRequest\x1a\x16.keelstate.v1.Topology0\x01\x12U\n\x0c\x44\x65\x63lareState\x12!.keelstate.v1.DeclareStateRequest\x1a\".keelstate.v1.DeclareStateResponse\x12L\n\tDropState\x12\x1e.keelstate.v1.DropStateRequest\x1a\x1f.keelstate.v1.DropStateResponse\x12O\n\nListStates\x12\x1f.keelstate.v1.ListStatesRequest\x1a .keelstate.v1.ListStatesResponse\x12\x46\n\x0bOpenSession\x12 .keelstate.v1.OpenSessionRequest\x1a\x15.keelstate.v1.Session\x12P\n\x10KeepAliveSession\x12%.keelstate.v1.KeepAliveSessionRequest\x1a\x15.keelstate.v1.Session\x12U\n\x0c\x43loseSession\x12!.keelstate.v1.CloseSessionRequest\x1a\".keelstate.v1.CloseSessionResponseB<Z:github.com/keelstate/keelstate/api/keelstatepb;keelstatepbb\x06proto3')
 
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, globals())
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'keelstate.v1.cluster_pb2', globals())
@@ -31,29 +31,29 @@ if _descriptor._USE_C_DESCRIPTORS == False:
   _SHARD._serialized_start=307
   _SHARD._serialized_end=454
   _TOPOLOGY._serialized_start=457
-  _TOPOLOGY._serialized_end=683
-  _DECLARESTATEREQUEST._serialized_start=685
-  _DECLARESTATEREQUEST._serialized_end=754
-  _DECLARESTATERESPONSE._serialized_start=756
-  _DECLARESTATERESPONSE._serialized_end=861
-  _DROPSTATEREQUEST._serialized_start=863
-  _DROPSTATEREQUEST._serialized_end=913
-  _DROPSTATERESPONSE._serialized_start=915
-  _DROPSTATERESPONSE._serialized_end=952
-  _LISTSTATESREQUEST._serialized_start=954
-  _LISTSTATESREQUEST._serialized_end=1034
-  _LISTSTATESRESPONSE._serialized_start=1036
-  _LISTSTATESRESPONSE._serialized_end=1123
-  _OPENSESSIONREQUEST._serialized_start=1125
-  _OPENSESSIONREQUEST._serialized_end=1163
-  _SESSION._serialized_start=1165
-  _SESSION._serialized_end=1222
-  _KEEPALIVESESSIONREQUEST._serialized_start=1224
-  _KEEPALIVESESSIONREQUEST._serialized_end=1261
-  _CLOSESESSIONREQUEST._serialized_start=1263
-  _CLOSESESSIONREQUEST._serialized_end=1296
-  _CLOSESESSIONRESPONSE._serialized_start=1298
-  _CLOSESESSIONRESPONSE._serialized_end=1320
-  _CLUSTER._serialized_start=1323
-  _CLUSTER._serialized_end=1969
+  _TOPOLOGY._serialized_end=708
+  _DECLARESTATEREQUEST._serialized_start=710
+  _DECLARESTATEREQUEST._serialized_end=779
+  _DECLARESTATERESPONSE._serialized_start=781
+  _DECLARESTATERESPONSE._serialized_end=886
+  _DROPSTATEREQUEST._serialized_start=888
+  _DROPSTATEREQUEST._serialized_end=938
+  _DROPSTATERESPONSE._serialized_start=940
+  _DROPSTATERESPONSE._serialized_end=977
+  _LISTSTATESREQUEST._serialized_start=979
+  _LISTSTATESREQUEST._serialized_end=1059
+  _LISTSTATESRESPONSE._serialized_start=1061
+  _LISTSTATESRESPONSE._serialized_end=1148
+  _OPENSESSIONREQUEST._serialized_start=1150
+  _OPENSESSIONREQUEST._serialized_end=1188
+  _SESSION._serialized_start=1190
+  _SESSION._serialized_end=1247
+  _KEEPALIVESESSIONREQUEST._serialized_start=1249
+  _KEEPALIVESESSIONREQUEST._serialized_end=1286
+  _CLOSESESSIONREQUEST._serialized_start=1288
+  _CLOSESESSIONREQUEST._serialized_end=1321
+  _CLOSESESSIONRESPONSE._serialized_start=1323
+  _CLOSESESSIONRESPONSE._serialized_end=1345
+  _CLUSTER._serialized_start=1348
+  _CLUSTER._serialized_end=1994
 # @@protoc_insertion_point(module_scope)

@@ -137,9 +137,10 @@ class Shard(_message.Message):
     def __init__(self, id: _Optional[int] = ..., range: _Optional[_Union[_common_pb2.Range, _Mapping]] = ..., epoch: _Optional[int] = ..., birth: _Optional[int] = ..., replicas: _Optional[_Iterable[_Union[Replica, _Mapping]]] = ..., leader_hint: _Optional[str] = ...) -> None: ...
 
 class Topology(_message.Message):
-    __slots__ = ["answered_by", "cluster_id", "engine", "incarnation", "key_groups", "nodes", "revision", "shards", "system_leader_hint"]
+    __slots__ = ["answered_by", "cluster_id", "cluster_version", "engine", "incarnation", "key_groups", "nodes", "revision", "shards", "system_leader_hint"]
     ANSWERED_BY_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
+    CLUSTER_VERSION_FIELD_NUMBER: _ClassVar[int]
     ENGINE_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     KEY_GROUPS_FIELD_NUMBER: _ClassVar[int]
@@ -149,6 +150,7 @@ class Topology(_message.Message):
     SYSTEM_LEADER_HINT_FIELD_NUMBER: _ClassVar[int]
     answered_by: str
     cluster_id: str
+    cluster_version: int
     engine: str
     incarnation: int
     key_groups: int
@@ -156,4 +158,4 @@ class Topology(_message.Message):
     revision: int
     shards: _containers.RepeatedCompositeFieldContainer[Shard]
     system_leader_hint: str
-    def __init__(self, cluster_id: _Optional[str] = ..., revision: _Optional[int] = ..., incarnation: _Optional[int] = ..., key_groups: _Optional[int] = ..., nodes: _Optional[_Iterable[_Union[Node, _Mapping]]] = ..., shards: _Optional[_Iterable[_Union[Shard, _Mapping]]] = ..., engine: _Optional[str] = ..., answered_by: _Optional[str] = ..., system_leader_hint: _Optional[str] = ...) -> None: ...
+    def __init__(self, cluster_id: _Optional[str] = ..., revision: _Optional[int] = ..., incarnation: _Optional[int] = ..., key_groups: _Optional[int] = ..., nodes: _Optional[_Iterable[_Union[Node, _Mapping]]] = ..., shards: _Optional[_Iterable[_Union[Shard, _Mapping]]] = ..., engine: _Optional[str] = ..., answered_by: _Optional[str] = ..., system_leader_hint: _Optional[str] = ..., cluster_version: _Optional[int] = ...) -> None: ...
