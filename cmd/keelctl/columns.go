@@ -18,6 +18,9 @@ const (
 	stateColumns       = "id keyspace name stateKind keyType userKeyType valueType function codecVersion ttl " + ttlOptionColumns + " schema " + feedColumns
 )
 
+const rollbackColumns = "number operation phase incarnation error bytes fetchBytes fetchedBytes shards lacked " +
+	"keyspaces nonKeyedStates noQuorum harmedJobs"
+
 // columns are the keys of what each command prints, by its path without the
 // root. They are known before the command does anything, so that a wrong
 // --columns is refused before a write and not after it (KX5).
@@ -38,7 +41,7 @@ var columns = map[string]string{
 	"checkpoint show":     checkpointColumns + " shards participants",
 	"checkpoint verify":   "number sound objects bytes files findings",
 	"checkpoint delete":   "number",
-	"checkpoint rollback": "number operation phase incarnation error bytes fetchBytes fetchedBytes shards lacked keyspaces nonKeyedStates noQuorum",
+	"checkpoint rollback": rollbackColumns,
 	"participant list":    participantColumns,
 	"participant remove":  participantColumns,
 	"operation list":      operationColumns,
@@ -50,7 +53,7 @@ var columns = map[string]string{
 	"node memory":         "node shard pool state bytes limitBytes percent error",
 	"state explain":       explainColumns,
 	"state set":           "keyspace name cache memtable filter merge compression",
-	"state drop":          "keyspace name id stateKind shards keys more feed noQuorum",
+	"state drop":          "keyspace name id stateKind shards keys more feed noQuorum harmedJobs",
 	"value get":           valueColumns,
 	"value set":           writtenColumns,
 	"value cas":           writtenColumns,
@@ -91,6 +94,10 @@ var columns = map[string]string{
 	"certs node":   certificateColumns,
 	"certs client": certificateColumns,
 	"certs revoke": "revoked file",
+
+	"job list":          jobColumns,
+	"job resume-points": pointColumns,
+	"job drop":          jobDropColumns,
 
 	"quota set":  quotaLimitColumns,
 	"quota list": quotaColumns,

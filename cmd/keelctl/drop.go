@@ -40,8 +40,9 @@ To get the data back, restore an earlier checkpoint into a new cluster.`,
 				return err
 			}
 			noQuorum := a.warnOfOutage(cmd.Context())
+			harmed := a.warnOfJobs(cmd.Context(), plan.decl.Keyspace, harmOfDrop(plan.decl))
 			if dry {
-				return a.printOne("DropPlan", append(plan.record(), noQuorum))
+				return a.printOne("DropPlan", append(plan.record(), noQuorum, harmed))
 			}
 			a.prose("%s", plan)
 			name := args[0] + "/" + args[1]

@@ -25,7 +25,8 @@ func (a *app) jobCommand() *cobra.Command {
 	fence.Long = `fence acquires the key groups, so every later write of their workers is refused.
 Positions and state stay as they are. A worker that starts afterwards acquires its
 key groups as usual, so first stop whatever restarts the workers.`
-	return group("job", "Inspect and fence the workers of a job", show, fence)
+	return group("job", "List jobs and their resume points, drop a Flink job, or fence workers",
+		a.jobList(), a.jobResumePoints(), a.jobDrop(), show, fence)
 }
 
 func (a *app) jobVerb(use, short, example string, do func(context.Context, *target, *keel.Job) error) (*cobra.Command, *target) {

@@ -26,7 +26,9 @@ partitions. Name the marks by id, or choose them with the filters of keelctl mar
 
 A job cannot restore from a released mark: the checkpoint or savepoint that refers to it is
 lost. Branches that were opened from it keep their contents. The space is given back in the
-background. If the command stops halfway, keelctl mark list shows the partitions that are left.`,
+background. If the command stops halfway, keelctl mark list shows the partitions that are left.
+
+The resume points of a running Flink job stay. keelctl job drop removes all of a stopped one.`,
 		Example: `  keelctl mark release jobs orders checkpoint-1 checkpoint-2 --yes
   keelctl mark release --label 'job billing' --older-than 7d --dry-run`,
 		ValidArgsFunction: a.completeMarks,
@@ -42,6 +44,9 @@ background. If the command stops halfway, keelctl mark list shows the partitions
 				return err
 			}
 			if err := q.allFound(marks); err != nil {
+				return err
+			}
+			if marks, err = a.withWholePoints(cmd.Context(), &q, marks); err != nil {
 				return err
 			}
 			if dry {

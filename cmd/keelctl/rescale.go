@@ -61,7 +61,13 @@ func (a *app) rescale(cmd *cobra.Command, req *keelstatepb.RescaleRequest, f res
 			return err
 		})
 	}
-	if err := send(true); err != nil {
+	var err error
+	if f.dryRun {
+		err = send(true)
+	} else {
+		err = a.awaitCandidate(cmd.Context(), func() error { return send(true) })
+	}
+	if err != nil {
 		return err
 	}
 	if o := a.findOutage(cmd.Context()); o.warning != "" {
@@ -77,6 +83,9 @@ func (a *app) rescale(cmd *cobra.Command, req *keelstatepb.RescaleRequest, f res
 		if err := a.confirm(f.yes, fmt.Sprintf("giving up the data directory of node %s for good", req.GetNode()), req.GetNode()); err != nil {
 			return err
 		}
+	}
+	if err := a.confirmFewerReplicas(cmd.Context(), req, f.yes); err != nil {
+		return err
 	}
 	preview := plan
 	if err := send(false); err != nil {
@@ -94,7 +103,6 @@ func (a *app) rescale(cmd *cobra.Command, req *keelstatepb.RescaleRequest, f res
 		a.removal = &removal{node: req.GetNode(), operation: op.GetId()}
 	}
 	if !f.noWait {
-		var err error
 		if op, err = a.awaitOperation(cmd, op, f.wait); err != nil {
 			return err
 		}

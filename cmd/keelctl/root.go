@@ -317,15 +317,19 @@ func (a *app) confirm(yes bool, what, name string) error {
 	if yes {
 		return nil
 	}
-	in, isFile := a.stdin.(*os.File)
-	if a.noInput || !isFile || !isTerminal(in) {
+	if !a.interactive() {
 		return usage(fmt.Errorf("%s needs --yes", what))
 	}
 	fmt.Fprintf(a.stderr, "%s. Type %s to continue: ", cliout.Escape(what), cliout.Escape(name))
-	if typed, err := bufio.NewReader(in).ReadString('\n'); err != nil || strings.TrimSpace(typed) != name {
+	if typed, err := bufio.NewReader(a.stdin).ReadString('\n'); err != nil || strings.TrimSpace(typed) != name {
 		return usage(errors.New("not confirmed"))
 	}
 	return nil
+}
+
+func (a *app) interactive() bool {
+	in, isFile := a.stdin.(*os.File)
+	return !a.noInput && isFile && isTerminal(in)
 }
 
 func isTerminal(f *os.File) bool {
