@@ -30,6 +30,16 @@ public final class BranchedState<K> {
                 .thenApply(items -> items.stream().map(this::holder).toList());
     }
 
+    /** Lists the branches and marks of one key, in all its namespaces, from one instant. */
+    public CompletableFuture<List<Holder<K>>> holders(K key) {
+        return Values.deferring(() -> {
+            Cell cell = keyspace.cell(id, key, null);
+            ScanRequest request = ScanRequest.newBuilder().setState(id).setHolders(true).build();
+            return keyspace.engine.scan(request, OptionalInt.of(cell.hash())).thenApply(items -> items.stream()
+                    .filter(item -> item.getKey().equals(cell.key())).map(this::holder).toList());
+        });
+    }
+
     private Holder<K> holder(ScanItem item) {
         StateOuterClass.Holder wire = item.getHolder();
         byte[] namespace = item.hasNamespace() ? item.getNamespace().getValue().toByteArray() : null;

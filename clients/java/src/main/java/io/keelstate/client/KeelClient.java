@@ -37,6 +37,11 @@ public final class KeelClient implements AutoCloseable {
         return engine.cluster();
     }
 
+    /** Asks a node for the cluster version. It is 0 if that node supports no version above 4. */
+    public CompletableFuture<Integer> clusterVersion() {
+        return engine.clusterVersion();
+    }
+
     /** Names a keyspace; nothing is sent. */
     public <K> Keyspace<K> keyspace(String name, Codec<K> keys) {
         return new Keyspace<>(engine, name, keys, null);

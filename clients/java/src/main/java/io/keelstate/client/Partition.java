@@ -74,6 +74,12 @@ public final class Partition {
                 onBranch(branch).setMark(id("mark", mark)).setLabel(label(label)).setWrites(writes)));
     }
 
+    /** Creates a mark with the contents of another one. It needs cluster version 5. */
+    public Mutation copy(String fromMark, String mark, String label) {
+        return cell.mutation(change(MutationOp.MUTATION_OP_BRANCH_COPY, BranchCall.newBuilder()
+                .setOrigin(id("fromMark", fromMark)).setMark(id("mark", mark)).setLabel(label(label))));
+    }
+
     /** Removes a mark, if it exists. Branches that were opened from it keep their contents. */
     public Mutation release(String mark) {
         return cell.mutation(change(MutationOp.MUTATION_OP_BRANCH_RELEASE, BranchCall.newBuilder().setMark(id("mark", mark))));

@@ -48,6 +48,20 @@ class BranchedStateTest {
     }
 
     @Test
+    void aCopyOutlivesItsMarkAndIsListedUnderItsKey() {
+        client.write(List.of(part.open("b", null, ""), part.write("b", List.of(row("k", "v"))),
+                part.mark("b", "m", "", 1),
+                part.copy("m", "pin", "kept"), part.release("m"), part.close("b"))).join();
+        client.write(IntStream.range(8, 500).mapToObj(key -> state.partition(key, null).open("other", null, ""))
+                .toList())
+                .join();
+        assertEquals(List.of("v"), get(part.mark("pin"), "k"));
+        assertEquals(List.of("kept"), state.holders(7).join().stream().map(Holder::label).toList());
+        Support.fails("not_found", "no mark", client.write(List.of(part.copy("m", "late", ""))));
+        assertEquals(5, client.clusterVersion().join());
+    }
+
+    @Test
     void aMarkKeepsWhatItsBranchHeld() {
         client.write(List.of(part.open("b1", null, "first"), part.write("b1", List.of(row("a", "1"), row("b", ""), row("", "e")))));
         client.write(List.of(part.mark("b1", "m1", "label", 3)));

@@ -10,6 +10,7 @@ import io.keelstate.client.testing.LocalCluster;
 import io.keelstate.client.testing.Ports;
 import java.time.Duration;
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Supplier;
@@ -51,6 +52,39 @@ class OutageTest {
         }
         try (KeelClient client = Support.builder(List.of(nobody, LocalCluster.shared().endpoints().get(0))).build()) {
             assertEquals(128, client.cluster().join().keyGroups());
+        }
+    }
+
+    // F88
+    @Test
+    void aClusterThatIsReplacedOnOnlySomeAddressesIsNamedAsAnother() {
+        try (LocalCluster cluster = LocalCluster.start(1, 1)) {
+            String node = cluster.endpoints().get(0);
+            String nobody = Ports.freeAddress();
+            try (KeelClient most = Support.builder(List.of(nobody, node, node.replace("127.0.0.1", "localhost")))
+                    .timeout(Duration.ofDays(1)).build();
+                    KeelClient half = Support.builder(List.of(nobody, node)).timeout(Duration.ofSeconds(2)).build()) {
+                most.cluster().join();
+                eventually(half::cluster);
+                cluster.replace();
+                fails("identity_mismatch", "", most.cluster());
+                Support.await("the other cluster to be named",
+                        () -> Support.failure(half.cluster()).reason().equals("identity_mismatch"));
+            }
+        }
+    }
+
+    // F89
+    @Test
+    void theProxyOfTheJvmIsNotUsed() {
+        List<String> endpoints = LocalCluster.shared().endpoints();
+        Map<String, String> proxy = Map.of("https.proxyHost", "127.0.0.1", "http.nonProxyHosts", "",
+                "https.proxyPort", Ports.freeAddress().split(":")[1]);
+        proxy.forEach(System::setProperty);
+        try (KeelClient client = Support.builder(endpoints).build()) {
+            assertEquals(128, client.cluster().join().keyGroups());
+        } finally {
+            proxy.keySet().forEach(System::clearProperty);
         }
     }
 

@@ -10,6 +10,7 @@ import java.util.Map;
 import java.util.concurrent.TimeUnit;
 import java.util.function.BiConsumer;
 import java.util.function.Function;
+import javax.annotation.Nullable;
 
 /** Makes calls that any node answers and that are harmless to repeat, on one node after the other. */
 final class Calls {
@@ -80,6 +81,13 @@ final class Calls {
         private final BiConsumer<A, Failure> done;
         private List<String> order;
         private int turnedAway;
+        /** Whether a node of this cluster may have answered in this round. */
+        private boolean reached;
+        /** The refusal that ends the call at its deadline, if every node that answered has turned it away. */
+        @Nullable
+        private Failure onlyAnswer;
+        @Nullable
+        private Failure refusal;
         private int rounds;
         private Failure why;
         private Outcome outcome = Outcome.NOT_APPLIED;
@@ -95,13 +103,15 @@ final class Calls {
         void round() {
             order = addresses.stream().sorted(Comparator.comparingLong(address -> failedAt.getOrDefault(address, -1L))).toList();
             turnedAway = 0;
+            reached = false;
             attempt(0);
         }
 
         private void attempt(int index) {
             long left = deadline - Loop.now();
             if (left <= 0) {
-                done.accept(null, Failure.expired(why != null ? why : lastFailure).with(outcome));
+                Failure last = onlyAnswer != null ? onlyAnswer : Failure.expired(why != null ? why : lastFailure);
+                done.accept(null, last.with(outcome));
                 return;
             }
             once(order.get(index), method, request, Math.min(left, Limits.ATTEMPT_MILLIS), (answer, failed) -> {
@@ -119,16 +129,30 @@ final class Calls {
             if (failure.outcome() != Outcome.NOT_APPLIED) {
                 outcome = Outcome.UNKNOWN;
             }
-            if (failure.turnedAway() ? ++turnedAway == order.size() : !failure.repeatable()) {
+            if (failure.turnedAway()) {
+                turnedAway++;
+                refusal = failure;
+            } else if (!failure.repeatable()) {
                 done.accept(null, failure.with(outcome));
                 return;
+            } else {
+                reached |= !failure.is("unavailable") && !failure.is("deadline") && !failure.is("not_founded");
             }
             why = failure.orBetter(why);
             lastFailure = why;
             if (index + 1 < order.size()) {
                 attempt(index + 1);
+                return;
+            }
+            // A cluster may be restored on only some of its addresses. A minority may just as well have been given
+            // to another cluster while this one is down for a moment.
+            onlyAnswer = turnedAway > 0 && !reached ? refusal : null;
+            boolean replaced = onlyAnswer != null && refusal.is("identity_mismatch") && 2 * turnedAway > order.size();
+            if (replaced || turnedAway == order.size()) {
+                done.accept(null, refusal.with(outcome));
             } else {
-                loop.after(Math.min(Math.max(Pacer.backoff(rounds++), failure.retryAfter()), deadline - Loop.now()), this::round);
+                long pause = Math.max(Pacer.backoff(rounds++), failure.retryAfter());
+                loop.after(Math.min(pause, deadline - Loop.now()), this::round);
             }
         }
     }

@@ -144,6 +144,7 @@ final class Connections {
     private ManagedChannel dial(Address address, SslContext tls) {
         NettyChannelBuilder builder = NettyChannelBuilder.forAddress(address.host(), address.port())
                 .executor(loop)
+                .proxyDetector(node -> null) // the JVM's proxy is for other traffic, such as that to S3
                 .disableRetry()
                 .disableServiceConfigLookUp()
                 .maxInboundMessageSize(Limits.MESSAGE_BYTES)

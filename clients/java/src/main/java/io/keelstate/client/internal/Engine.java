@@ -16,6 +16,7 @@ import keelstate.v1.ClusterOuterClass.DeclareStateResponse;
 import keelstate.v1.ClusterOuterClass.GetTopologyRequest;
 import keelstate.v1.ClusterOuterClass.ListStatesRequest;
 import keelstate.v1.ClusterOuterClass.ListStatesResponse;
+import keelstate.v1.ClusterOuterClass.Topology;
 import keelstate.v1.Common.Declaration;
 import keelstate.v1.StateOuterClass.Answer;
 import keelstate.v1.StateOuterClass.Query;
@@ -59,6 +60,11 @@ public final class Engine {
                 }));
     }
 
+    public CompletableFuture<Integer> clusterVersion() {
+        return call(ClusterGrpc.getGetTopologyMethod(), GetTopologyRequest.getDefaultInstance(), Topology::getRevision)
+                .thenApply(Topology::getClusterVersion);
+    }
+
     public CompletableFuture<Declaration> declare(Declaration declaration) {
         return call(ClusterGrpc.getDeclareStateMethod(), DeclareStateRequest.newBuilder().setDeclaration(declaration).build(),
                 DeclareStateResponse::getRevision).thenApply(DeclareStateResponse::getDeclaration);
@@ -91,7 +97,7 @@ public final class Engine {
         return read.future;
     }
 
-    /** Scans the shard of a key's hash code, or all shards. */
+    /** Scans the key group of a key's hash code, or all shards. */
     public CompletableFuture<List<ScanItem>> scan(ScanRequest request, OptionalInt hash) {
         Era era = writes.era();
         long deadline = deadline();

@@ -67,6 +67,9 @@ final class Scan {
                 .setIncarnation(incarnation).setMetadataRevision(network.router.revision());
         if (hash.isEmpty()) {
             wire.setRange(Range.newBuilder().setLo(nextGroup).setHi(route.shard().hi()));
+        } else if (!request.getFilterKey()) {
+            int group = map.group(hash.getAsInt());
+            wire.setRange(Range.newBuilder().setLo(group).setHi(group + 1));
         }
         Stream stream = new Stream(route);
         stream.call = network.connections.ask(route.address(), StateGrpc.getScanMethod(), wire.build(), CallOptions.DEFAULT, stream);

@@ -27,6 +27,7 @@ public final class LocalCluster implements AutoCloseable {
     private final boolean objectStore;
     private final List<NodeProcess> nodes = new ArrayList<>();
     private String advertised;
+    private Path store;
 
     private LocalCluster(int count, int shards, boolean tls, boolean objectStore) {
         this.shards = shards;
@@ -37,6 +38,7 @@ public final class LocalCluster implements AutoCloseable {
         } catch (IOException e) {
             throw new UncheckedIOException(e);
         }
+        store = dir.resolve("store");
         for (int i = 1; i <= count; i++) {
             nodes.add(new NodeProcess("n" + i, dir));
         }
@@ -54,6 +56,14 @@ public final class LocalCluster implements AutoCloseable {
     /** The cluster can take checkpoints and roll back. */
     public static LocalCluster startWithObjectStore(int nodes, int shards) {
         return new LocalCluster(nodes, shards, false, true).boot();
+    }
+
+    /** Starts another cluster from this one's newest checkpoint. */
+    public LocalCluster startRestored() {
+        LocalCluster copy = new LocalCluster(nodes.size(), shards, false, true);
+        copy.store = store;
+        String id = keelctl("cluster", "status", "-o", "json").replaceAll("(?s).*?\"cluster\": *\"(\\w+)\".*", "$1");
+        return copy.boot("--restore", id + "/latest");
     }
 
     /** One node that tells clients to use a proxy. The caller forwards that address to the node's endpoint. */
@@ -156,14 +166,14 @@ public final class LocalCluster implements AutoCloseable {
         delete(dir);
     }
 
-    private LocalCluster boot() {
+    private LocalCluster boot(String... initFlags) {
         try {
             if (tls) {
                 certs("init");
                 nodes.forEach(node -> certs("node", node.id));
                 clientCertificate("root", "--admin");
             }
-            found();
+            found(initFlags);
             return this;
         } catch (RuntimeException e) {
             close();
@@ -185,7 +195,7 @@ public final class LocalCluster implements AutoCloseable {
             flags.addAll(List.of("--certs-dir", dir.resolve("certs").resolve(node.id).toString()));
         }
         if (objectStore) {
-            flags.addAll(List.of("--object-store", "file://" + dir.resolve("store")));
+            flags.addAll(List.of("--object-store", "file://" + store));
         }
         if (advertised != null) {
             flags.addAll(List.of("--advertise-grpc-addr", advertised));
