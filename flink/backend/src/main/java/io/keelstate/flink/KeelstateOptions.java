@@ -37,6 +37,21 @@ public final class KeelstateOptions {
     public static final ConfigOption<Duration> TTL_SWEEP_INTERVAL = key("ttl-sweep-interval").durationType().noDefaultValue()
             .withDescription("The pause between sweeps for expired state. The default is half of the TTL, and at least 10 s.");
 
+    public static final ConfigOption<Duration> RESUME_POINTS_INTERVAL = key("resume-points.interval").durationType()
+            .defaultValue(Duration.ofMinutes(1))
+            .withDescription("About how often a completed checkpoint is kept in the cluster as a resume point.");
+
+    public static final ConfigOption<Integer> RESUME_POINTS_KEEP = key("resume-points.keep").intType().defaultValue(2)
+            .withDescription("How many resume points the job keeps. Each keeps a version of the state. 0 takes none.");
+
+    public static final ConfigOption<Duration> RESUME_POINTS_EXPIRY = key("resume-points.expiry").durationType()
+            .defaultValue(Duration.ofDays(7))
+            .withDescription("How long the cluster keeps the job's resume points after the job has stopped.");
+
+    public static final ConfigOption<MemorySize> RESUME_POINTS_MAX_SIZE = key("resume-points.max-size").memoryType()
+            .defaultValue(MemorySize.ofMebiBytes(64))
+            .withDescription("The most operator state and records in flight that a resume point copies.");
+
     private KeelstateOptions() {}
 
     private static ConfigOptions.OptionBuilder key(String name) {

@@ -3,47 +3,96 @@ package io.keelstate.flink;
 import io.keelstate.flink.internal.KeyedStore;
 import io.keelstate.flink.internal.Settings;
 import io.keelstate.flink.internal.async.AsyncBackend;
-import io.keelstate.flink.internal.cluster.Connection;
+import io.keelstate.flink.internal.cluster.Homes;
+import io.keelstate.flink.internal.resume.Policy;
+import io.keelstate.flink.internal.resume.ResumingStorage;
 import io.keelstate.flink.internal.sync.KeyedBackend;
 import java.io.IOException;
+import javax.annotation.Nullable;
+import org.apache.flink.api.common.JobID;
 import org.apache.flink.configuration.Configuration;
 import org.apache.flink.configuration.ReadableConfig;
 import org.apache.flink.core.execution.SavepointFormatType;
 import org.apache.flink.runtime.state.AbstractKeyedStateBackend;
 import org.apache.flink.runtime.state.AbstractManagedMemoryStateBackend;
 import org.apache.flink.runtime.state.AsyncKeyedStateBackend;
+import org.apache.flink.runtime.state.CheckpointStorage;
+import org.apache.flink.runtime.state.CheckpointStorageAccess;
+import org.apache.flink.runtime.state.CheckpointStorageLoader;
+import org.apache.flink.runtime.state.CompletedCheckpointStorageLocation;
 import org.apache.flink.runtime.state.ConfigurableStateBackend;
 import org.apache.flink.runtime.state.OperatorStateBackend;
 import org.apache.flink.runtime.state.hashmap.HashMapStateBackend;
+import org.apache.flink.util.DynamicCodeLoadingException;
 
 /**
  * Keeps keyed state and timers in a Keelstate cluster. Operator and broadcast state stay in Flink's checkpoint storage.
  * See {@link KeelstateOptions} and docs/flink.md.
+ *
+ * <p>Flink prefers a backend that is a checkpoint storage to the configured one. This one passes everything on to that,
+ * and so hears of the checkpoints that it keeps as resume points.
  */
-public final class KeelstateStateBackend extends AbstractManagedMemoryStateBackend implements ConfigurableStateBackend {
+public final class KeelstateStateBackend extends AbstractManagedMemoryStateBackend
+        implements ConfigurableStateBackend, CheckpointStorage {
     private static final long serialVersionUID = 1L;
 
     /** The backend's own settings. Those that it has win over later ones. */
     private final Configuration options;
+    /** The rest of the job's and the cluster's settings, which name the job's own checkpoint storage. */
+    private final Configuration flinkOptions;
+    /** It is null after deserialization, until Flink configures the backend again. */
+    @Nullable
+    private final transient ClassLoader classLoader;
 
     /** A backend that takes all settings from {@link #configure}. */
     public KeelstateStateBackend() {
         options = new Configuration();
+        flinkOptions = new Configuration();
+        classLoader = null;
     }
 
-    private KeelstateStateBackend(KeelstateStateBackend original, ReadableConfig config) {
+    private KeelstateStateBackend(KeelstateStateBackend original, ReadableConfig config, ClassLoader classLoader) {
         options = Settings.optionsOf(config);
         options.addAll(original.options);
+        flinkOptions = Configuration.fromMap(config.toMap());
+        if (original.flinkOptions != null) { // release 4 has serialized none
+            flinkOptions.addAll(original.flinkOptions);
+        }
+        flinkOptions.addAll(options);
+        this.classLoader = classLoader;
         latencyTrackingConfigBuilder = original.latencyTrackingConfigBuilder.configure(config);
         sizeTrackingConfigBuilder = original.sizeTrackingConfigBuilder.configure(config);
     }
 
     @Override
     public KeelstateStateBackend configure(ReadableConfig config, ClassLoader classLoader) {
-        KeelstateStateBackend configured = new KeelstateStateBackend(this, config);
+        KeelstateStateBackend configured = new KeelstateStateBackend(this, config, classLoader);
+        Policy.of(configured.flinkOptions); // it refuses bad settings
         // The JobManager comes here too, and so learns where to release the job's marks.
-        Connection.remember(Settings.of(configured.options).target());
+        Settings settings = Settings.of(configured.options);
+        Homes.remember(settings.target(), settings.keyspace());
         return configured;
+    }
+
+    @Override
+    public CompletedCheckpointStorageLocation resolveCheckpoint(String pointer) throws IOException {
+        return configuredStorage().resolveCheckpoint(ResumingStorage.requireNoPoint(pointer));
+    }
+
+    @Override
+    public CheckpointStorageAccess createCheckpointStorage(JobID job) throws IOException {
+        return new ResumingStorage(configuredStorage().createCheckpointStorage(job), job, Settings.of(options),
+                Policy.of(flinkOptions));
+    }
+
+    /** The storage that Flink would choose for a backend that is none itself. */
+    private CheckpointStorage configuredStorage() throws IOException {
+        try {
+            return CheckpointStorageLoader.load(null, new HashMapStateBackend(), flinkOptions, new Configuration(),
+                    classLoader != null ? classLoader : getClass().getClassLoader(), null);
+        } catch (DynamicCodeLoadingException e) {
+            throw new IOException("Could not load the checkpoint storage. " + e.getMessage(), e);
+        }
     }
 
     @Override

@@ -96,6 +96,10 @@ final class Job implements AutoCloseable {
         return config.clone().set(StateRecoveryOptions.SAVEPOINT_PATH, path).set(StateRecoveryOptions.RESTORE_MODE, claim);
     }
 
+    JobID id() {
+        return id;
+    }
+
     /** Returns when the source has emitted the numbers below the limit. */
     Job emit(long limit) throws Exception {
         feed.allowed = limit;

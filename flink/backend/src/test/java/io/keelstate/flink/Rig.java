@@ -12,6 +12,7 @@ import java.util.Objects;
 import java.util.concurrent.RunnableFuture;
 import java.util.concurrent.atomic.AtomicLong;
 import org.apache.flink.api.common.ExecutionConfig;
+import org.apache.flink.api.common.JobID;
 import org.apache.flink.api.common.state.State;
 import org.apache.flink.api.common.state.StateDescriptor;
 import org.apache.flink.api.common.typeutils.TypeSerializer;
@@ -57,6 +58,8 @@ final class Rig implements AutoCloseable {
     final Stored stored;
     /** The time of TTLs. */
     final AtomicLong now = new AtomicLong();
+    /** Each backend belongs to a job of its own unless this is set. */
+    JobID job;
     int maxParallelism = 6;
     boolean compressed;
     ClassLoader classLoader = Rig.class.getClassLoader();
@@ -89,7 +92,8 @@ final class Rig implements AutoCloseable {
     <K> AbstractKeyedStateBackend<K> open(TypeSerializer<K> keys, int subtask, int parallelism, List<KeyedStateHandle> handles) throws Exception {
         ExecutionConfig execution = new ExecutionConfig();
         execution.setUseSnapshotCompression(compressed);
-        MockEnvironment env = MockEnvironment.builder().setUserCodeClassLoader(classLoader).setExecutionConfig(execution).build();
+        MockEnvironment env = MockEnvironment.builder().setJobID(job != null ? job : new JobID())
+                .setUserCodeClassLoader(classLoader).setExecutionConfig(execution).build();
         env.setCheckpointStorageAccess(new JobManagerCheckpointStorage().createCheckpointStorage(env.getJobID())); // for ForSt
         environments.add(env);
         KeyGroupRange range = KeyGroupRangeAssignment.computeKeyGroupRangeForOperatorIndex(maxParallelism, parallelism, subtask);

@@ -6,15 +6,19 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import io.keelstate.client.testing.LocalCluster;
+import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
+import org.apache.flink.api.common.JobID;
 import org.apache.flink.api.common.state.ValueStateDescriptor;
 import org.apache.flink.api.common.typeinfo.Types;
+import org.apache.flink.configuration.CheckpointingOptions;
 import org.apache.flink.runtime.state.KeyedStateHandle;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.io.TempDir;
 
 /** Jobs on a cluster with TLS. */
 @Tag("slow")
@@ -54,6 +58,44 @@ class RolesTest {
                 assertThatThrownBy(() -> written(denied)).hasMessageContainingAll("write role", KeelstateOptions.TLS_DIR.key());
                 assertThatThrownBy(() -> denied.open(handle)).hasMessageContainingAll("write role", KeelstateOptions.TLS_DIR.key());
             }
+        }
+    }
+
+    @Test
+    void resumePointNeedsTheWriteRole(@TempDir Path dir) throws Exception {
+        try (Rig owner = rig("points", "pointowner", "--write", "points")) {
+            owner.job = new JobID();
+            owner.config.set(CheckpointingOptions.CHECKPOINTS_DIRECTORY, dir.toUri().toString());
+            var backend = owner.open();
+            state(backend, VALUE).update(1);
+            new Coordinator(owner).complete(1, backend);
+            String path = new Points(cluster).newest(owner.job);
+            for (String[] role : new String[][] {{"--read", "points"}, {"--write", "other"},
+                    {"--read", "points", "--write", "other"}}) {
+                Path certificate = cluster.clientCertificate("pointuser" + role[1] + role.length, role);
+                owner.config.set(KeelstateOptions.TLS_DIR, certificate.toString());
+                assertThatThrownBy(() -> new Coordinator(owner).resolve(path))
+                        .hasMessageContainingAll(path, "write role");
+                assertThat(cluster.keelctl("job", "list", "--certs-dir", certificate.toString())
+                        .contains(owner.job.toString())).isEqualTo(role[1].equals("points"));
+                assertThatThrownBy(() -> cluster.keelctl("job", "drop", owner.job.toString(), "--yes", "--keyspace",
+                        "points", "--certs-dir", certificate.toString())).hasMessageContaining("permission denied");
+            }
+            assertThat(new Points(cluster).newest(owner.job)).isEqualTo(path);
+        }
+    }
+
+    // F84
+    @Test
+    void firstOfManyJobsWithTheirOwnCertificatesReleasesItsMarks() throws Exception {
+        try (Rig first = rig("first", "first", "--write", "first")) {
+            KeyedStateHandle checkpoint = written(first);
+            for (int job = 0; job < 20; job++) {
+                new KeelstateStateBackend().configure(first.config.clone().set(KeelstateOptions.KEYSPACE, "k" + job)
+                        .set(KeelstateOptions.TLS_DIR, "certificates/" + job), first.classLoader);
+            }
+            checkpoint.discardState();
+            Await.until(() -> assertThat(first.stored.marks()).isEmpty());
         }
     }
 

@@ -39,8 +39,10 @@ final class Stored {
         }
     }
 
+    /** It leaves out the pins of resume points, which outlive their job. */
     List<Holder<Integer>> holders() throws Exception {
-        return read(all -> all.holders().get());
+        return read(all -> all.holders().get()).stream()
+                .filter(holder -> !holder.label().contains(", resume point of checkpoint ")).toList();
     }
 
     /** The label of each mark, by id. */

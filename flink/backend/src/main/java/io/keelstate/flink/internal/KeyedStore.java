@@ -6,12 +6,14 @@ import io.keelstate.flink.internal.cache.StoreException;
 import io.keelstate.flink.internal.cluster.Application;
 import io.keelstate.flink.internal.cluster.Branches;
 import io.keelstate.flink.internal.cluster.Connection;
+import io.keelstate.flink.internal.cluster.Labels;
 import io.keelstate.flink.internal.cluster.MarkFileSystem;
 import io.keelstate.flink.internal.cluster.Notice;
 import io.keelstate.flink.internal.cluster.Notices;
 import io.keelstate.flink.internal.cluster.Placement;
 import io.keelstate.flink.internal.snapshot.Checkpoint;
 import io.keelstate.flink.internal.snapshot.Manifest;
+import io.keelstate.flink.internal.snapshot.Origin;
 import io.keelstate.flink.internal.snapshot.Restore;
 import io.keelstate.flink.internal.snapshot.Savepoint;
 import io.keelstate.flink.internal.state.Schema;
@@ -72,6 +74,7 @@ public final class KeyedStore<K> implements AutoCloseable {
     // Set while the store is opened.
     private Branches branches;
     private Notices notices;
+    private Origin origin;
     private ScheduledExecutorService upkeep;
     private Cache cache;
     private Tables tables;
@@ -104,6 +107,7 @@ public final class KeyedStore<K> implements AutoCloseable {
         connect(restore.place(new Placement(settings.keyspace(), settings.application(), task.getKeyGroupRange(),
                 new Placement.Lineage(subtask.lineage(), task.getNumberOfKeyGroups()))));
         restore.open(branches);
+        origin = restore.origin();
         upkeep = newThread("cache");
         cache = new Cache(branches, task.getKeyGroupRange().getStartKeyGroup(), task.getKeyGroupRange().getNumberOfKeyGroups(),
                 restore.sequence(), pool, settings.writeBufferBytes(), upkeep);
@@ -142,13 +146,14 @@ public final class KeyedStore<K> implements AutoCloseable {
     }
 
     private void declare(Placement placement) {
-        try (Connection connection = Connection.to(settings.target())) {
+        try (Connection connection = Connection.to(settings.target(), settings.keyspace())) {
             CompletableFuture<Application> state = Application.declare(connection, settings.keyspace(), settings.application());
             CompletableFuture<Application> board = Application.declare(connection, settings.keyspace(), Notices.stateOf(settings.application()));
             Application application = StoreException.await(state);
             Application noticeBoard = StoreException.await(board);
             branches = new Branches(connection.share(), application, placement, subtask.label());
-            notices = new Notices(connection.share(), noticeBoard, subtask.label());
+            notices = new Notices(connection.share(), noticeBoard,
+                    subtask.label() + (settings.takesResumePoints() ? "" : Labels.WITHOUT_POINTS));
         }
     }
 
@@ -229,7 +234,7 @@ public final class KeyedStore<K> implements AutoCloseable {
         Cut cut = cache.flushAnd(sequence -> new Cut(branches.mark("checkpoint " + id), sequence));
         Manifest manifest = new Manifest(cut.mark.marked(), cut.sequence, keySerializer, schemas);
         publish(id, task.getKeyGroupRange(), manifest.encode());
-        return Checkpoint.of(id, manifest, cut.mark.stored(), branches, streams, snapshots);
+        return Checkpoint.of(id, origin, manifest, cut.mark.stored(), branches, streams, snapshots);
     }
 
     /** It only tells outside readers. Marks are released through {@link MarkFileSystem}. */

@@ -17,11 +17,15 @@ import org.apache.flink.configuration.StateChangelogOptions;
 
 /** The checked settings of a backend. */
 public record Settings(Target target, String keyspace, String application, Optional<Long> cacheBytes, long writeBufferBytes,
-        boolean warmUp, Optional<Duration> ttlSweepInterval) {
+        boolean warmUp, Optional<Duration> ttlSweepInterval, boolean takesResumePoints, long resumePointBytes) {
+    /** Flink keeps a file of its metadata in one array. */
+    private static final MemorySize MAX_RESUME_POINT = MemorySize.ofMebiBytes(1024);
     private static final String PREFIX = "state.backend.keelstate.";
     private static final List<ConfigOption<?>> OPTIONS = List.of(KeelstateOptions.ENDPOINTS, KeelstateOptions.TLS_DIR,
             KeelstateOptions.KEYSPACE, KeelstateOptions.APPLICATION, KeelstateOptions.TIMEOUT, KeelstateOptions.CACHE_SIZE,
-            KeelstateOptions.WRITE_BUFFER_SIZE, KeelstateOptions.WARM_UP, KeelstateOptions.TTL_SWEEP_INTERVAL);
+            KeelstateOptions.WRITE_BUFFER_SIZE, KeelstateOptions.WARM_UP, KeelstateOptions.TTL_SWEEP_INTERVAL,
+            KeelstateOptions.RESUME_POINTS_INTERVAL, KeelstateOptions.RESUME_POINTS_KEEP,
+            KeelstateOptions.RESUME_POINTS_EXPIRY, KeelstateOptions.RESUME_POINTS_MAX_SIZE);
 
     /** Copies the backend's options. A misspelt one is an error, since its default would apply unnoticed. */
     public static Configuration optionsOf(ReadableConfig config) {
@@ -39,6 +43,9 @@ public record Settings(Target target, String keyspace, String application, Optio
         requireUnit(config, KeelstateOptions.WRITE_BUFFER_SIZE, "mb");
         requireUnit(config, KeelstateOptions.TIMEOUT, "s");
         requireUnit(config, KeelstateOptions.TTL_SWEEP_INTERVAL, "s");
+        requireUnit(config, KeelstateOptions.RESUME_POINTS_INTERVAL, "s");
+        requireUnit(config, KeelstateOptions.RESUME_POINTS_EXPIRY, "d");
+        requireUnit(config, KeelstateOptions.RESUME_POINTS_MAX_SIZE, "mb");
         Configuration options = new Configuration();
         OPTIONS.forEach(option -> copy(option, config, options));
         return options;
@@ -64,8 +71,16 @@ public record Settings(Target target, String keyspace, String application, Optio
         requirePositive(KeelstateOptions.WRITE_BUFFER_SIZE, writeBufferBytes);
         requirePositive(KeelstateOptions.TTL_SWEEP_INTERVAL, sweeps.map(Duration::toMillis).orElse(1L));
         requirePositive(KeelstateOptions.TIMEOUT, config.get(KeelstateOptions.TIMEOUT).toMillis());
+        requirePositive(KeelstateOptions.RESUME_POINTS_EXPIRY,
+                config.get(KeelstateOptions.RESUME_POINTS_EXPIRY).toMillis());
+        MemorySize point = config.get(KeelstateOptions.RESUME_POINTS_MAX_SIZE);
+        if (point.getBytes() == 0 || point.compareTo(MAX_RESUME_POINT) > 0) {
+            throw new IllegalConfigurationException(KeelstateOptions.RESUME_POINTS_MAX_SIZE.key()
+                    + " must be above zero, and at most " + MAX_RESUME_POINT + ".");
+        }
         return new Settings(Target.of(config), config.get(KeelstateOptions.KEYSPACE), config.get(KeelstateOptions.APPLICATION),
-                cacheBytes, writeBufferBytes, config.get(KeelstateOptions.WARM_UP), sweeps);
+                cacheBytes, writeBufferBytes, config.get(KeelstateOptions.WARM_UP), sweeps,
+                config.get(KeelstateOptions.RESUME_POINTS_KEEP) != 0, point.getBytes());
     }
 
     private static void requirePositive(ConfigOption<?> option, long value) {

@@ -1,5 +1,6 @@
 package io.keelstate.flink.internal;
 
+import io.keelstate.flink.internal.cluster.Labels;
 import io.keelstate.flink.internal.cluster.Notice;
 import java.nio.charset.StandardCharsets;
 import java.util.UUID;
@@ -11,8 +12,6 @@ import org.apache.flink.runtime.state.StateBackend.KeyedStateBackendParameters;
 record Subtask(String jobName, String jobId, String operatorClass, String operatorId, String index) {
     /** How Flink describes an operator's subtask: its class, its id, and "(1/4)". */
     private static final Pattern IDENTIFIER = Pattern.compile("(.*)_([0-9a-f]{32})_\\((\\d+/\\d+)\\)");
-    /** Keeps a label within the cluster's limit at four bytes per character. */
-    private static final int NAME_CHARACTERS = 64;
     /** The name of a SQL job can be its whole statement. */
     private static final int SOURCE_CHARACTERS = 4096;
 
@@ -29,20 +28,12 @@ record Subtask(String jobName, String jobId, String operatorClass, String operat
     }
 
     String label() {
-        return "job " + shortened(jobName) + " " + jobId + ", operator " + shortened(operatorClass) + " " + shortened(operatorId)
-                + ", subtask " + index;
+        return Labels.ofJob(jobName, jobId) + ", operator " + Labels.shortened(operatorClass) + " "
+                + Labels.shortened(operatorId) + ", subtask " + index;
     }
 
     Notice.Source source(int maxParallelism) {
-        return new Notice.Source(shortened(jobName, SOURCE_CHARACTERS), jobId, operatorClass, operatorId, maxParallelism);
-    }
-
-    private static String shortened(String name) {
-        return shortened(name, NAME_CHARACTERS);
-    }
-
-    private static String shortened(String name, int characters) {
-        return name.codePoints().limit(characters).collect(StringBuilder::new, StringBuilder::appendCodePoint, StringBuilder::append)
-                .toString();
+        return new Notice.Source(Labels.shortened(jobName, SOURCE_CHARACTERS), jobId, operatorClass, operatorId,
+                maxParallelism);
     }
 }

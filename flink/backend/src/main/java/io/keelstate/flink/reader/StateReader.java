@@ -36,7 +36,7 @@ public final class StateReader implements AutoCloseable {
     public StateReader(ReadableConfig config, ClassLoader classLoader) {
         settings = Settings.of(Settings.optionsOf(config));
         this.classLoader = classLoader;
-        connection = Connection.to(settings.target());
+        connection = Connection.to(settings.target(), settings.keyspace());
     }
 
     /** The operators that have begun a checkpoint or were restored from one. */
@@ -86,7 +86,8 @@ public final class StateReader implements AutoCloseable {
     }
 
     private List<Notices.Board> boards(String labelPart) throws IOException {
-        return Notices.read(connection, open(Notices.stateOf(settings.application())), labelPart);
+        Application notices = open(Notices.stateOf(settings.application()));
+        return Notices.read(connection, notices, Notices.list(connection, notices, labelPart));
     }
 
     private Application open(String name) {

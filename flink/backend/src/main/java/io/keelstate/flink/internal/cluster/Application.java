@@ -30,11 +30,14 @@ public record Application(ClusterInfo cluster, BranchedState<Integer> state) {
     }
 
     private static CompletableFuture<Application> of(Connection connection, CompletableFuture<BranchedState<Integer>> state) {
-        return state.thenCompose(found -> connection.client().cluster().thenApply(cluster -> new Application(cluster, found)));
+        return state.thenCompose(found -> connection.client().cluster().thenApply(cluster -> {
+            Homes.answered(connection.target(), cluster.id());
+            return new Application(cluster, found);
+        }));
     }
 
     /** Flink's key groups are spread evenly and in order over the cluster's, so a subtask talks to few shards. */
-    Partition partition(Placement placement, int group) {
+    public Partition partition(Placement placement, int group) {
         int[] keys = KEYS.computeIfAbsent(cluster.keyGroups(), KeyGroups::int32KeyPerGroup);
         Placement.Lineage lineage = placement.lineage(group);
         byte[] namespace = ByteBuffer.allocate(Long.BYTES + Short.BYTES).putLong(lineage.id()).putShort((short) group).array();

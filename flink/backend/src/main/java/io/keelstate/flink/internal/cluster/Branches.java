@@ -18,20 +18,16 @@ import java.util.List;
 import java.util.Map;
 import java.util.SortedMap;
 import java.util.TreeMap;
-import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
 import java.util.function.Function;
 import javax.annotation.concurrent.GuardedBy;
-import org.slf4j.Logger;
-import org.slf4j.LoggerFactory;
 
 /**
  * The branches of one subtask, one per key group. A key group gets its partition with its first write. No method blocks, and
  * calls take effect in the cluster in their order.
  */
 public final class Branches implements RowStore, AutoCloseable {
-    private static final Logger LOG = LoggerFactory.getLogger(Branches.class);
     /** Bounds one mutation, so that the cluster applies a write-back in short steps. */
     private static final int MUTATION_BYTES = 256 << 10;
 
@@ -59,7 +55,7 @@ public final class Branches implements RowStore, AutoCloseable {
     private final Application application;
     private final Placement placement;
     private final String label;
-    private final String id = newId();
+    private final String id = Labels.newId();
     private final SortedMap<Integer, Branch> branches = new TreeMap<>();
     @GuardedBy("this")
     private final BitSet withLongKeys = new BitSet();
@@ -74,11 +70,6 @@ public final class Branches implements RowStore, AutoCloseable {
         this.placement = placement;
         this.label = label;
         reader = new LongKeys(new PartitionReader(connection, this::contents, () -> written));
-    }
-
-    /** Checkpoint ids repeat across jobs and JobManager failovers, so they are only labels. */
-    private static String newId() {
-        return UUID.randomUUID().toString().replace("-", "");
     }
 
     /** Opens the key groups that a mark has in this range. */
@@ -103,11 +94,11 @@ public final class Branches implements RowStore, AutoCloseable {
         String here = application.cluster().id();
         return new StoreException("The checkpoint needs mark " + mark.id() + ", which Keelstate does not have. " + (mark.clusterId().equals(here)
                 ? "It was released, because Flink discarded the checkpoint or by keelctl mark release, or the state was dropped, or the "
-                        + "cluster was rolled back or recovered to an earlier time. Restore another checkpoint or a savepoint; "
-                        + "keelctl mark list shows what is left."
+                        + "cluster was rolled back or recovered to an earlier time."
                 : "It was made in cluster " + mark.clusterId() + ", and " + KeelstateOptions.ENDPOINTS.key() + " names cluster " + here
-                        + ". Correct that setting. If the old cluster is gone, restore it from its own checkpoint, "
-                        + "or restore a savepoint."), failure);
+                        + ". Correct that setting, unless this cluster was restored from the other one's checkpoint.")
+                + " Restore another checkpoint or a savepoint, or cancel the job and start it under a new id from one "
+                + "of the paths that this shows: keelctl job resume-points", failure);
     }
 
     private Branch open(int group, String fromMark, Map<ByteBuffer, Integer> large, List<Mutation> calls) {
@@ -187,7 +178,7 @@ public final class Branches implements RowStore, AutoCloseable {
 
     /** Marks all writes so far. The cluster refuses that if it lacks one of them. */
     public synchronized Pending mark(String what) {
-        Mark mark = new Mark(application.cluster().id(), newId(), placement);
+        Mark mark = new Mark(application.cluster().id(), Labels.newId(), placement);
         SortedMap<Integer, Map<ByteBuffer, Integer>> groups = new TreeMap<>();
         branches.forEach((group, branch) -> groups.put(group, Map.copyOf(branch.large)));
         List<Mutation> calls = each(branch -> branch.partition.mark(id, mark.id(), label + ", " + what, branch.writes));
@@ -198,12 +189,13 @@ public final class Branches implements RowStore, AutoCloseable {
 
     /** Releases a mark that no checkpoint has. It comes after the call that makes the mark, and works after {@link #close}. */
     public synchronized void release(Mark mark) {
-        cleanUp(connection.share(), "releasing mark " + mark.id(), each(branch -> branch.partition.release(mark.id())));
+        Cleanups.run(connection.share(), "releasing mark "
+                + mark.id(), each(branch -> branch.partition.release(mark.id())));
     }
 
     /** Freezes all writes so far in a branch, which unlike a mark does not leak if the process dies. */
     public synchronized Frozen freeze(String what) {
-        String copy = newId();
+        String copy = Labels.newId();
         Map<Integer, Partition> partitions = new HashMap<>();
         List<Mutation> calls = new ArrayList<>();
         branches.forEach((group, branch) -> {
@@ -219,7 +211,7 @@ public final class Branches implements RowStore, AutoCloseable {
         return new Frozen(new LongKeys(rows), () -> {
             List<Mutation> undo = new ArrayList<>();
             partitions.values().forEach(partition -> undo.addAll(List.of(partition.close(copy), partition.release(copy))));
-            cleanUp(own, "closing the branch of a " + what, undo);
+            Cleanups.run(own, "closing the branch of a " + what, undo);
         });
     }
 
@@ -227,21 +219,11 @@ public final class Branches implements RowStore, AutoCloseable {
         return branches.values().stream().map(call).toList();
     }
 
-    private static void cleanUp(Connection own, String doing, List<Mutation> calls) {
-        send(own, doing, calls).whenComplete((nothing, failure) -> {
-            if (failure != null) {
-                LOG.warn("{} See keelctl mark list for what is left.", StoreException.unwrap(failure).getMessage());
-            }
-            own.close();
-        });
-    }
-
-    /** If the cluster does not hear of it, the branches close with the client's session. */
     @Override
     public synchronized void close() {
         if (!closed) {
             closed = true;
-            cleanUp(connection, "closing the task's branches", each(branch -> branch.partition.close(id)));
+            Cleanups.run(connection, "closing the task's branches", each(branch -> branch.partition.close(id)));
         }
     }
 }

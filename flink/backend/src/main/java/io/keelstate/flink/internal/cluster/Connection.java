@@ -3,26 +3,29 @@ package io.keelstate.flink.internal.cluster;
 import io.keelstate.client.KeelClient;
 import io.keelstate.client.KeelException;
 import java.nio.file.Path;
-import java.util.ArrayList;
 import java.util.HashMap;
-import java.util.LinkedHashSet;
-import java.util.List;
 import java.util.Map;
-import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Supplier;
+import javax.annotation.Nullable;
+import javax.annotation.concurrent.GuardedBy;
 import org.apache.flink.util.ExceptionUtils;
 import org.apache.flink.util.TemporaryClassLoaderContext;
 
-/** A use of the client that all tasks of this JVM share for one cluster. */
+/**
+ * A use of the client that this JVM's tasks share for one cluster and keyspace. A client's writes to a shard stay in
+ * order, so one that is shared further would pass a keyspace's quota on to the others.
+ */
 public final class Connection implements AutoCloseable {
     /** An unused client stays this long, for the task that restarts and the next release of a mark. */
     private static final long IDLE_SECONDS = 60;
-    private static final int MAX_REMEMBERED = 16;
 
-    private static final Map<Target, Shared> CLIENTS = new HashMap<>();
-    private static final Set<Target> REMEMBERED = new LinkedHashSet<>();
+    @GuardedBy("CLIENTS")
+    private static final Map<Key, Shared> CLIENTS = new HashMap<>();
+
+    /** The keyspace is null for a client that is not shared. */
+    private record Key(Target target, @Nullable String keyspace) {}
 
     private static final class Shared {
         private final KeelClient client;
@@ -35,23 +38,29 @@ public final class Connection implements AutoCloseable {
         }
     }
 
-    private final Target target;
+    private final Key key;
     private final Shared shared;
     private boolean closed;
 
-    /** The caller holds the lock of CLIENTS. */
-    private Connection(Target target, Shared shared) {
-        this.target = target;
+    /** The caller holds the lock of CLIENTS, unless the client is new. */
+    private Connection(Key key, Shared shared) {
+        this.key = key;
         this.shared = shared;
         shared.users++;
         shared.uses++;
     }
 
-    public static Connection to(Target target) {
-        remember(target);
+    public static Connection to(Target target, String keyspace) {
         synchronized (CLIENTS) {
-            return new Connection(target, CLIENTS.computeIfAbsent(target, t -> new Shared(outsideTheJob(() -> connect(t)))));
+            Key key = new Key(target, keyspace);
+            return new Connection(key,
+                    CLIENTS.computeIfAbsent(key, k -> new Shared(outsideTheJob(() -> connect(target)))));
         }
+    }
+
+    /** A client of the caller's own, which ends when it is closed. Closing it waits for that. */
+    public static Connection exclusive(Target target) {
+        return new Connection(new Key(target, null), new Shared(outsideTheJob(() -> connect(target))));
     }
 
     private static KeelClient connect(Target target) {
@@ -74,24 +83,20 @@ public final class Connection implements AutoCloseable {
         }
     }
 
-    /** Notes a cluster on which marks may have to be released. */
-    public static void remember(Target target) {
-        synchronized (REMEMBERED) {
-            REMEMBERED.remove(target);
-            REMEMBERED.add(target);
-            if (REMEMBERED.size() > MAX_REMEMBERED) {
-                REMEMBERED.remove(REMEMBERED.iterator().next());
-            }
-        }
+    /** Runs work on a daemon thread of its own. */
+    public static void background(String purpose, Runnable work) {
+        // It inherits no thread locals: Flink's would close its files when the task that started it ends.
+        Thread thread = new Thread(null, work, "Keelstate " + purpose, 0, false);
+        thread.setDaemon(true);
+        thread.setContextClassLoader(Connection.class.getClassLoader());
+        thread.start();
     }
 
-    static List<Target> remembered() {
-        synchronized (REMEMBERED) {
-            return new ArrayList<>(REMEMBERED);
-        }
+    Target target() {
+        return key.target;
     }
 
-    KeelClient client() {
+    public KeelClient client() {
         return shared.client;
     }
 
@@ -100,10 +105,10 @@ public final class Connection implements AutoCloseable {
         return call.exceptionally(failure -> {
             if (isOtherCluster(failure)) {
                 synchronized (CLIENTS) {
-                    CLIENTS.remove(target, shared);
+                    CLIENTS.remove(key, shared);
                 }
             }
-            throw target.explain(doing, failure);
+            throw key.target.explain(doing, failure);
         });
     }
 
@@ -112,21 +117,31 @@ public final class Connection implements AutoCloseable {
      * its first cluster, so the next {@link #to} makes a new one.
      */
     public static boolean isOtherCluster(Throwable failure) {
-        return ExceptionUtils.findThrowable(failure, KeelException.class).filter(e -> e.reason().equals("identity_mismatch")).isPresent();
+        return hasReason(failure, "identity_mismatch");
+    }
+
+    /** Whether a failure comes from one of the client that has the reason. */
+    public static boolean hasReason(Throwable failure, String reason) {
+        return ExceptionUtils.findThrowable(failure, KeelException.class).filter(e -> e.reason().equals(reason))
+                .isPresent();
     }
 
     /** Another use of the same client, to be closed by itself. */
     public Connection share() {
         synchronized (CLIENTS) {
             if (!shared.ended) {
-                return new Connection(target, shared);
+                return new Connection(key, shared);
             }
         }
-        return to(target);
+        return to(key.target, key.keyspace);
     }
 
     @Override
     public void close() {
+        if (key.keyspace == null) {
+            shared.client.close();
+            return;
+        }
         synchronized (CLIENTS) {
             if (!closed && --shared.users == 0) {
                 long uses = shared.uses;
@@ -142,7 +157,7 @@ public final class Connection implements AutoCloseable {
             if (shared.uses != uses) {
                 return;
             }
-            CLIENTS.remove(target, shared);
+            CLIENTS.remove(key, shared);
             shared.ended = true;
         }
         shared.client.close();

@@ -3,6 +3,8 @@ package io.keelstate.flink.internal.cluster;
 import java.io.IOException;
 import java.net.URI;
 import java.util.Base64;
+import java.util.List;
+import java.util.Optional;
 import org.apache.flink.core.fs.BlockLocation;
 import org.apache.flink.core.fs.FSDataInputStream;
 import org.apache.flink.core.fs.FSDataOutputStream;
@@ -11,6 +13,10 @@ import org.apache.flink.core.fs.FileSystem;
 import org.apache.flink.core.fs.Path;
 import org.apache.flink.core.memory.DataInputDeserializer;
 import org.apache.flink.core.memory.DataOutputSerializer;
+import org.apache.flink.runtime.state.IncrementalKeyedStateHandle.HandleAndLocalPath;
+import org.apache.flink.runtime.state.IncrementalRemoteKeyedStateHandle;
+import org.apache.flink.runtime.state.KeyedStateHandle;
+import org.apache.flink.runtime.state.filesystem.FileStateHandle;
 
 /**
  * Shows marks to Flink as files. A checkpoint lists one, and Flink deletes it exactly when it discards the checkpoint. Its
@@ -26,6 +32,24 @@ public final class MarkFileSystem extends FileSystem {
         DataOutputSerializer out = new DataOutputSerializer(128);
         mark.write(out);
         return new Path(ROOT + VERSION + "/" + mark.id() + "/" + Base64.getUrlEncoder().withoutPadding().encodeToString(out.getCopyOfBuffer()));
+    }
+
+    /** The file by which a subtask's handle owns its mark. */
+    public static HandleAndLocalPath fileOf(Mark mark) throws IOException {
+        return HandleAndLocalPath.of(new FileStateHandle(pathOf(mark), 0), mark.id());
+    }
+
+    /** The path of the mark that a handle owns. Other backends' handles and those of resume points have none. */
+    public static Optional<Path> pathIn(KeyedStateHandle handle) {
+        return (handle instanceof IncrementalRemoteKeyedStateHandle remote ? remote.getPrivateState()
+                : List.<HandleAndLocalPath>of()).stream().map(HandleAndLocalPath::getHandle)
+                .filter(FileStateHandle.class::isInstance).map(file -> ((FileStateHandle) file).getFilePath())
+                .filter(path -> SCHEME.equals(path.toUri().getScheme())).findFirst();
+    }
+
+    public static Optional<Mark> markOf(KeyedStateHandle handle) throws IOException {
+        Optional<Path> path = pathIn(handle);
+        return path.isPresent() ? Optional.of(markOf(path.get())) : Optional.empty();
     }
 
     public static Mark markOf(Path path) throws IOException {
@@ -53,6 +77,10 @@ public final class MarkFileSystem extends FileSystem {
     }
 
     private static IOException noFile(Path path) {
+        if (path.getPath().startsWith("/resume/")) {
+            return new IOException(path + " is a resume point in a Keelstate cluster and is no file. "
+                    + "Start the job with state.backend.type: keelstate.");
+        }
         return new IOException(path + " names a mark in a Keelstate cluster and is no file. Restore this checkpoint with "
                 + "state.backend.type: keelstate, and take a savepoint to change the backend. "
                 + "With State V2, it must be of --type native.");

@@ -19,7 +19,7 @@ public final class MarkFileSystemFactory implements FileSystemFactory {
     public void configure(Configuration config) {
         try {
             if (config.contains(KeelstateOptions.ENDPOINTS)) {
-                Connection.remember(Target.of(config));
+                Homes.remember(Target.of(config), config.get(KeelstateOptions.KEYSPACE));
             }
         } catch (RuntimeException e) { // it must not stop a Flink cluster whose other jobs have other backends
             LoggerFactory.getLogger(MarkFileSystemFactory.class).warn("Ignoring the settings of Keelstate: {}", e.getMessage());

@@ -1,6 +1,5 @@
 package io.keelstate.flink.internal.cluster;
 
-import io.keelstate.client.BranchedState;
 import io.keelstate.client.Contents;
 import io.keelstate.client.Holder;
 import io.keelstate.client.KeelException;
@@ -16,7 +15,6 @@ import java.util.List;
 import java.util.Map;
 import java.util.NavigableMap;
 import java.util.TreeMap;
-import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
@@ -38,7 +36,7 @@ public final class Notices implements AutoCloseable {
 
     private final Connection connection;
     private final Partition partition;
-    private final String id = UUID.randomUUID().toString().replace("-", "");
+    private final String id = Labels.newId();
     private final String label;
     /** The keys of the published notices, by checkpoint. */
     private final NavigableMap<Long, List<byte[]>> published = new TreeMap<>();
@@ -110,20 +108,23 @@ public final class Notices implements AutoCloseable {
     public synchronized void close() {
         if (!closed) {
             closed = true;
-            CompletableFuture<Void> gone = opened ? connection.client().write(List.of(partition.close(id))) : CompletableFuture.completedFuture(null);
-            gone.whenComplete((nothing, failure) -> connection.close());
+            Cleanups.run(connection, "closing a task's notices", opened ? List.of(partition.close(id)) : List.of());
         }
     }
 
-    /** Reads the boards of the subtasks whose label has the given text. */
-    public static List<Board> read(Connection connection, Application board, String labelPart) throws IOException {
-        BranchedState<Integer> state = board.state();
+    /** Finds the boards of the subtasks whose label has the given text. */
+    public static List<Holder<Integer>> list(Connection connection, Application board, String labelPart) {
+        return StoreException.await(connection.explained("listing the running jobs", board.state().holders())).stream()
+                .filter(holder -> !holder.mark() && holder.label().contains(labelPart)).toList();
+    }
+
+    public static List<Board> read(Connection connection, Application board, List<Holder<Integer>> holders)
+            throws IOException {
         List<CompletableFuture<List<Row>>> reads = new ArrayList<>();
-        for (Holder<Integer> holder : StoreException.await(connection.explained("listing the running jobs", state.holders()))) {
-            if (!holder.mark() && holder.label().contains(labelPart)) {
-                reads.add(connection.explained("reading a job's checkpoints",
-                        rowsOf(state.partition(holder.key(), holder.namespace()).branch(holder.id()), COMPLETED, new ArrayList<>())));
-            }
+        for (Holder<Integer> holder : holders) {
+            Contents branch = board.state().partition(holder.key(), holder.namespace()).branch(holder.id());
+            reads.add(connection.explained("reading a job's checkpoints",
+                    rowsOf(branch, COMPLETED, new ArrayList<>())));
         }
         List<Board> boards = new ArrayList<>();
         for (CompletableFuture<List<Row>> rows : reads) {

@@ -1,12 +1,12 @@
 package io.keelstate.flink.internal.cluster;
 
-import io.keelstate.client.KeelException;
 import io.keelstate.client.Mutation;
 import io.keelstate.flink.KeelstateOptions;
 import io.keelstate.flink.internal.cache.StoreException;
 import java.io.IOException;
 import java.io.InterruptedIOException;
 import java.util.ArrayList;
+import java.util.Collections;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
@@ -15,25 +15,36 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
+import java.util.function.Predicate;
+import java.util.stream.Stream;
 
 /**
- * Releases the marks of discarded checkpoints, mostly in the JobManager. A checkpoint names its cluster by id, because addresses
- * change, so this looks among the clusters that the JVM's jobs have been configured with.
+ * Releases the marks of discarded checkpoints, mostly in the JobManager. A checkpoint names its cluster by id, because
+ * addresses change, so this looks among the {@link Homes}. A cluster that was restored from a backup has another id and
+ * the same marks, which other jobs may need. So in doubt a mark stays.
  */
 final class Releases {
     /** Flink's I/O threads wait so long at most. The release goes on until the target's timeout. */
     private static final long WAIT_SECONDS = 10;
 
-    /** Where a mark of each cluster was last released. */
-    private static final Map<String, Target> HOMES = new ConcurrentHashMap<>();
+    /** Where a mark of each cluster and keyspace was last released. */
+    private static final Map<Place, Target> LAST = new ConcurrentHashMap<>();
     /** The clusters that have an overdue release. Nobody waits for those. */
     private static final Set<String> SILENT = ConcurrentHashMap.newKeySet();
+
+    private record Place(String cluster, String keyspace) {}
 
     private Releases() {}
 
     static void release(Mark mark) throws IOException {
-        String remedy = " If keelctl mark list still shows it, run: keelctl mark release " + mark.id();
-        CompletableFuture<Void> released = anywhere(mark);
+        String remedy = " This process tries again. If it ends first, run: keelctl mark release "
+                + mark.placement().keyspace() + " " + mark.placement().application() + " " + mark.id();
+        Place place = new Place(mark.clusterId(), mark.placement().keyspace());
+        CompletableFuture<Void> released = atHome(place, mark).whenComplete((nothing, failure) -> {
+            if (failure != null) {
+                Cleanups.repeat(place, () -> atHome(place, mark));
+            }
+        });
         try {
             released.get(SILENT.contains(mark.clusterId()) ? 0 : WAIT_SECONDS, TimeUnit.SECONDS);
         } catch (TimeoutException e) {
@@ -48,62 +59,81 @@ final class Releases {
         }
     }
 
-    /** The home may be another job's, whose certificate lacks the role for this mark's keyspace. */
-    private static CompletableFuture<Void> anywhere(Mark mark) {
-        Target home = HOMES.get(mark.clusterId());
-        return home == null ? among(Connection.remembered(), mark)
-                : among(List.of(home), mark).exceptionallyCompose(failure -> among(Connection.remembered(), mark));
+    /** Most targets are of other jobs, whose certificates may lack the role. So the likely ones come first. */
+    private static CompletableFuture<Void> atHome(Place place, Mark mark) {
+        List<Throwable> failures = Collections.synchronizedList(new ArrayList<>());
+        List<Target> replaced = Collections.synchronizedList(new ArrayList<>());
+        CompletableFuture<Boolean> released = CompletableFuture.completedFuture(false);
+        for (List<Target> targets : List.of(Stream.ofNullable(LAST.get(place)).toList(),
+                Homes.targets(place.keyspace, true), Homes.targets(place.keyspace, false))) {
+            released = released.thenCompose(done -> done ? CompletableFuture.completedFuture(true)
+                    : among(targets, place, mark, failures, replaced));
+        }
+        return released.thenCompose(done -> {
+            if (done) {
+                return CompletableFuture.completedFuture(null);
+            } else if (!replaced.isEmpty()) { // the job has continued on a cluster that was restored in its place
+                return at(replaced.get(0), mark, cluster -> true).thenAccept(always -> {});
+            }
+            return CompletableFuture.failedFuture(!failures.isEmpty() ? failures.get(0)
+                    : new StoreException("Cannot release mark " + mark.id() + ", because no "
+                            + KeelstateOptions.ENDPOINTS.key() + " of this process leads to cluster " + place.cluster
+                            + "."));
+        });
     }
 
-    /**
-     * It asks all targets: a cluster that was restored from a backup has another id and the same marks. Releasing
-     * elsewhere does nothing, since ids are unique.
-     */
-    private static CompletableFuture<Void> among(List<Target> targets, Mark mark) {
-        if (targets.isEmpty()) {
-            return CompletableFuture.failedFuture(new StoreException("Cannot release mark " + mark.id() + ", because "
-                    + KeelstateOptions.ENDPOINTS.key() + " is not set in this process's configuration."));
-        }
-        CompletableFuture<Void> done = new CompletableFuture<>();
+    /** Returns whether one of the targets leads to the mark's cluster and has released it there. It never fails. */
+    private static CompletableFuture<Boolean> among(List<Target> targets, Place place, Mark mark,
+            List<Throwable> failures, List<Target> replaced) {
+        CompletableFuture<Boolean> done = new CompletableFuture<>();
         List<CompletableFuture<?>> attempts = new ArrayList<>();
         for (Target target : targets) {
-            CompletableFuture<String> attempt = at(target, mark).exceptionallyCompose(
-                    failure -> Connection.isOtherCluster(failure) ? at(target, mark) : CompletableFuture.failedFuture(failure));
-            attempts.add(attempt.whenComplete((clusterId, failure) -> {
-                if (mark.clusterId().equals(clusterId)) {
-                    HOMES.put(clusterId, target);
-                    done.complete(null);
-                } else {
-                    HOMES.remove(mark.clusterId(), target);
+            attempts.add(at(target, mark, place.cluster::equals).whenComplete((released, failure) -> {
+                if (failure == null && released) {
+                    LAST.put(place, target);
+                    done.complete(true);
+                    return;
+                }
+                LAST.remove(place, target);
+                if (failure != null) {
+                    failures.add(failure);
+                } else if (Homes.hasAnswered(target, place.cluster)) {
+                    replaced.add(target);
                 }
             }));
         }
-        CompletableFuture.allOf(attempts.toArray(CompletableFuture<?>[]::new)).whenComplete((nothing, failure) -> {
-            if (failure == null) {
-                done.complete(null);
-            } else {
-                done.completeExceptionally(failure);
-            }
-        });
+        CompletableFuture.allOf(attempts.toArray(CompletableFuture<?>[]::new))
+                .whenComplete((nothing, failure) -> done.complete(false));
         return done;
     }
 
-    /** Returns the id of the target's cluster. */
-    private static CompletableFuture<String> at(Target target, Mark mark) {
+    /** Returns false, and releases nothing, if the target's cluster is not a wanted one. */
+    private static CompletableFuture<Boolean> at(Target target, Mark mark, Predicate<String> wanted) {
+        return once(target, mark, wanted).exceptionallyCompose(failure -> Connection.isOtherCluster(failure)
+                ? once(target, mark, wanted) : CompletableFuture.failedFuture(failure));
+    }
+
+    private static CompletableFuture<Boolean> once(Target target, Mark mark, Predicate<String> wanted) {
         Connection connection;
         try {
-            connection = Connection.to(target);
+            connection = Connection.to(target, mark.placement().keyspace());
         } catch (StoreException e) {
             return CompletableFuture.failedFuture(e);
         }
+        return connection.explained("releasing mark " + mark.id(), connection.client().cluster()
+                .orTimeout(WAIT_SECONDS, TimeUnit.SECONDS).thenCompose(cluster -> wanted.test(cluster.id())
+                        ? release(connection, mark).thenApply(done -> true)
+                        : CompletableFuture.completedFuture(false)))
+                .whenComplete((released, failure) -> connection.close());
+    }
+
+    private static CompletableFuture<Void> release(Connection connection, Mark mark) {
         Placement placement = mark.placement();
-        CompletableFuture<Void> released = Application.open(connection, placement.keyspace(), placement.application()).thenCompose(app -> {
+        return Application.open(connection, placement.keyspace(), placement.application()).thenCompose(app -> {
             List<Mutation> calls = new ArrayList<>();
             placement.range().forEach(group -> calls.add(app.partition(placement, group).release(mark.id())));
             return connection.client().write(calls);
-        }).exceptionallyCompose(failure -> StoreException.unwrap(failure) instanceof KeelException e && e.reason().equals("undeclared_state")
+        }).exceptionallyCompose(failure -> Connection.hasReason(failure, "undeclared_state")
                 ? CompletableFuture.completedFuture(null) : CompletableFuture.failedFuture(failure));
-        return connection.explained("releasing mark " + mark.id(), released.thenCompose(done -> connection.client().cluster()))
-                .thenApply(cluster -> cluster.id()).whenComplete((id, failure) -> connection.close());
     }
 }

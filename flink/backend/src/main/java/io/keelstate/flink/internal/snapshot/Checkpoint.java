@@ -8,7 +8,6 @@ import io.keelstate.flink.internal.cluster.Marked;
 import java.io.Closeable;
 import java.io.IOException;
 import java.util.List;
-import java.util.UUID;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.FutureTask;
@@ -17,12 +16,10 @@ import org.apache.flink.core.fs.CloseableRegistry;
 import org.apache.flink.runtime.state.CheckpointStateOutputStream;
 import org.apache.flink.runtime.state.CheckpointStreamFactory;
 import org.apache.flink.runtime.state.CheckpointedStateScope;
-import org.apache.flink.runtime.state.IncrementalKeyedStateHandle.HandleAndLocalPath;
 import org.apache.flink.runtime.state.IncrementalRemoteKeyedStateHandle;
 import org.apache.flink.runtime.state.KeyedStateHandle;
 import org.apache.flink.runtime.state.SnapshotResult;
 import org.apache.flink.runtime.state.StreamStateHandle;
-import org.apache.flink.runtime.state.filesystem.FileStateHandle;
 import org.apache.flink.util.IOUtils;
 import org.slf4j.LoggerFactory;
 
@@ -47,10 +44,11 @@ public final class Checkpoint extends FutureTask<SnapshotResult<KeyedStateHandle
     }
 
     /** @param owner is closed with the backend */
-    public static RunnableFuture<SnapshotResult<KeyedStateHandle>> of(long id, Manifest manifest,
+    public static RunnableFuture<SnapshotResult<KeyedStateHandle>> of(long id, Origin origin, Manifest manifest,
             CompletableFuture<Marked> stored, Branches branches, CheckpointStreamFactory streams,
             CloseableRegistry owner) throws IOException {
-        Checkpoint checkpoint = new Checkpoint(new Writing(id, manifest, stored, streams, new CloseableRegistry()), branches, owner);
+        Checkpoint checkpoint = new Checkpoint(
+                new Writing(id, origin, manifest, stored, streams, new CloseableRegistry()), branches, owner);
         owner.registerCloseable(checkpoint.cancel);
         return checkpoint;
     }
@@ -85,16 +83,15 @@ public final class Checkpoint extends FutureTask<SnapshotResult<KeyedStateHandle
         }
     }
 
-    private record Writing(long id, Manifest manifest, CompletableFuture<Marked> stored,
+    private record Writing(long id, Origin origin, Manifest manifest, CompletableFuture<Marked> stored,
             CheckpointStreamFactory streams, CloseableRegistry open) {
         SnapshotResult<KeyedStateHandle> handle() throws IOException {
             open.registerCloseable(() -> stored.cancel(false));
             Marked marked = StoreException.await(stored);
             Mark mark = marked.mark();
-            HandleAndLocalPath file = HandleAndLocalPath.of(new FileStateHandle(MarkFileSystem.pathOf(mark), 0), mark.id());
             // Flink's metadata can hold only its own classes of handles.
-            return SnapshotResult.of(new IncrementalRemoteKeyedStateHandle(UUID.randomUUID(), mark.placement().range(), id, List.of(),
-                    List.of(file), writeManifest(marked)));
+            return SnapshotResult.of(new IncrementalRemoteKeyedStateHandle(origin.toUuid(), mark.placement().range(),
+                    id, List.of(), List.of(MarkFileSystem.fileOf(mark)), writeManifest(marked)));
         }
 
         private StreamStateHandle writeManifest(Marked marked) throws IOException {

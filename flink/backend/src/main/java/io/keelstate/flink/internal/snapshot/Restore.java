@@ -18,14 +18,12 @@ import org.apache.flink.api.common.typeutils.TypeSerializer;
 import org.apache.flink.api.common.typeutils.TypeSerializerSchemaCompatibility;
 import org.apache.flink.api.common.typeutils.TypeSerializerSnapshot;
 import org.apache.flink.runtime.state.IncrementalKeyedStateHandle;
-import org.apache.flink.runtime.state.IncrementalRemoteKeyedStateHandle;
 import org.apache.flink.runtime.state.KeyGroupsSavepointStateHandle;
 import org.apache.flink.runtime.state.KeyGroupsStateHandle;
 import org.apache.flink.runtime.state.KeyedStateHandle;
 import org.apache.flink.runtime.state.StateBackend.KeyedStateBackendParameters;
 import org.apache.flink.runtime.state.StateSerializerProvider;
 import org.apache.flink.runtime.state.StreamStateHandle;
-import org.apache.flink.runtime.state.filesystem.FileStateHandle;
 import org.apache.flink.runtime.state.restore.FullSnapshotRestoreOperation;
 import org.apache.flink.runtime.state.restore.KeyGroup;
 import org.apache.flink.runtime.state.restore.KeyGroupEntry;
@@ -36,6 +34,7 @@ import org.apache.flink.util.StateMigrationException;
 /** What a subtask starts from: the marks of checkpoints, which are opened, and savepoints and other backends' snapshots, which are loaded. */
 public final class Restore<K> {
     private final List<Manifest> manifests = new ArrayList<>();
+    private final List<Origin> origins = new ArrayList<>();
     private long checkpointId;
     private final List<Foreign<K>> foreign = new ArrayList<>();
     private final KeyedStateBackendParameters<K> task;
@@ -66,7 +65,9 @@ public final class Restore<K> {
             try (InputStream in = incremental.getMetaDataStateHandle().openInputStream()) {
                 bytes = in.readAllBytes();
             }
-            if (Manifest.isOne(bytes) || namesMark(handle)) {
+            // The mark tells a manifest whose first bytes are damaged from the metadata of another backend.
+            if (Manifest.isOne(bytes) || MarkFileSystem.pathIn(handle).isPresent()) {
+                origins.add(Origin.of(incremental));
                 manifests.add(Manifest.decode(bytes));
                 checkKeys(manifests.get(manifests.size() - 1).keys(classLoader), "checkpoint");
                 checkpointId = incremental.getCheckpointId();
@@ -85,12 +86,6 @@ public final class Restore<K> {
         Header<K> header = Header.of(description, handle.getKeyGroupRange(), classLoader);
         checkKeys(header.keys(), what);
         foreign.add(new Foreign<>(handle, header));
-    }
-
-    /** It tells a manifest whose first bytes are damaged from the metadata of another backend. */
-    private static boolean namesMark(KeyedStateHandle handle) {
-        return handle instanceof IncrementalRemoteKeyedStateHandle remote && remote.getPrivateState().stream().anyMatch(
-                file -> file.getHandle() instanceof FileStateHandle named && MarkFileSystem.SCHEME.equals(named.getFilePath().toUri().getScheme()));
     }
 
     private void checkKeys(TypeSerializerSnapshot<K> restored, String what) throws StateMigrationException {
@@ -114,6 +109,11 @@ public final class Restore<K> {
     /** The checkpoint that the manifests are from. */
     public long checkpointId() {
         return checkpointId;
+    }
+
+    /** What this subtask's checkpoints pass on. */
+    public Origin origin() {
+        return Origin.after(origins, task.getJobID());
     }
 
     public long sequence() {

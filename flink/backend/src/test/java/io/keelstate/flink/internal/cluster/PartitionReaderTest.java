@@ -24,7 +24,8 @@ class PartitionReaderTest {
         int length = Chunks.CHUNK_BYTES + 1;
         List<Row> rows = new ArrayList<>();
         Chunks.encode(new Row(key, new byte[length]), new HashMap<>(), rows);
-        try (Connection connection = Connection.to(Target.of(CacheMode.WARM.config(LocalCluster.shared())))) {
+        try (Connection connection = Connection.to(
+                Target.of(CacheMode.WARM.config(LocalCluster.shared())), "flink")) {
             Partition partition = Application.declare(connection, "flink", "half-written").join().state().partition(0, null);
             connection.client().write(List.of(partition.open("b", null, ""), partition.write("b", rows.subList(0, 2)))).join();
             CompletableFuture<Contents> branch = CompletableFuture.completedFuture(partition.branch("b"));

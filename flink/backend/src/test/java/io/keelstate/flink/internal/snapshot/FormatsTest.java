@@ -3,6 +3,7 @@ package io.keelstate.flink.internal.snapshot;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import io.keelstate.flink.Fuzz;
 import io.keelstate.flink.internal.cache.RowKeys;
 import io.keelstate.flink.internal.cluster.Mark;
 import io.keelstate.flink.internal.cluster.MarkFileSystem;
@@ -23,10 +24,7 @@ import java.util.BitSet;
 import java.util.HexFormat;
 import java.util.List;
 import java.util.Map;
-import java.util.Random;
 import java.util.TreeMap;
-import java.util.function.UnaryOperator;
-import java.util.zip.CRC32C;
 import org.apache.flink.api.common.state.StateDescriptor;
 import org.apache.flink.api.common.typeutils.base.ListSerializer;
 import org.apache.flink.api.common.typeutils.base.LongSerializer;
@@ -36,14 +34,12 @@ import org.apache.flink.runtime.state.KeyGroupRange;
 import org.apache.flink.runtime.state.RegisteredKeyValueStateBackendMetaInfo;
 import org.apache.flink.runtime.state.VoidNamespace;
 import org.apache.flink.runtime.state.VoidNamespaceSerializer;
-import org.apache.flink.util.function.FunctionWithException;
 import org.junit.jupiter.api.Test;
 
-/** The frozen bytes of docs/formats/flink-state.md, and fuzzing of their readers. -Dfuzz.rounds sets how long. */
+/** The frozen bytes of docs/formats/flink-state.md, and fuzzing of their readers. */
 class FormatsTest {
     private static final java.nio.file.Path GOLDEN = java.nio.file.Path.of("src/test/resources/golden/v1/formats.txt");
     private static final HexFormat HEX = HexFormat.of();
-    private static final int ROUNDS = Integer.getInteger("fuzz.rounds", 20_000);
 
     private static Manifest manifest(int... withLongKeys) throws IOException {
         BitSet groups = new BitSet();
@@ -118,51 +114,23 @@ class FormatsTest {
             assertThatThrownBy(() -> Manifest.decode(cut)).hasMessageContaining("damaged");
         }
         good[4] = 3;
-        assertThatThrownBy(() -> Manifest.decode(sealed(good))).hasMessageContaining("version 3");
-    }
-
-    private static byte[] sealed(byte[] bytes) {
-        CRC32C crc = new CRC32C();
-        crc.update(bytes, 0, bytes.length - 4);
-        return ByteBuffer.wrap(bytes).putInt(bytes.length - 4, (int) crc.getValue()).array();
-    }
-
-    /** A reader refuses with an IOException, or returns something that stays the same when it is written and read again. */
-    private static void fuzz(byte[] seed, UnaryOperator<byte[]> repair, FunctionWithException<byte[], byte[], IOException> roundTrip)
-            throws IOException {
-        Random random = new Random(1);
-        int refused = 0;
-        for (int round = 0; round < ROUNDS; round++) {
-            byte[] bytes = Arrays.copyOf(seed, random.nextInt(8) == 0 ? 4 + random.nextInt(seed.length) : seed.length);
-            for (int changes = 1 + random.nextInt(3); changes > 0; changes--) {
-                bytes[random.nextInt(bytes.length)] = (byte) (random.nextBoolean() ? random.nextInt(256) : random.nextInt(3) - 1);
-            }
-            byte[] again;
-            try {
-                again = roundTrip.apply(repair.apply(bytes));
-            } catch (IOException e) {
-                refused++;
-                continue;
-            }
-            assertThat(roundTrip.apply(again)).isEqualTo(again);
-        }
-        assertThat(refused).isStrictlyBetween(0, ROUNDS);
+        assertThatThrownBy(() -> Manifest.decode(Fuzz.sealed(good))).hasMessageContaining("version 3");
     }
 
     @Test
     void fuzzManifest() throws IOException {
-        fuzz(manifest().encode(), FormatsTest::sealed, bytes -> Manifest.decode(bytes).encode());
-        fuzz(manifest(139).encode(), FormatsTest::sealed, bytes -> Manifest.decode(bytes).encode());
+        Fuzz.run(manifest().encode(), Fuzz::sealed, bytes -> Manifest.decode(bytes).encode());
+        Fuzz.run(manifest(139).encode(), Fuzz::sealed, bytes -> Manifest.decode(bytes).encode());
     }
 
     @Test
     void fuzzNotice() throws IOException {
-        fuzz(notice().encode(), bytes -> bytes, bytes -> Notice.decode(bytes).encode());
+        Fuzz.run(notice().encode(), bytes -> bytes, bytes -> Notice.decode(bytes).encode());
     }
 
     @Test
     void fuzzPath() throws IOException {
-        fuzz(path(), bytes -> bytes, bytes -> {
+        Fuzz.run(path(), bytes -> bytes, bytes -> {
             String text = new String(bytes, StandardCharsets.ISO_8859_1).replaceAll("[^\\w/-]", "_");
             Mark mark = MarkFileSystem.markOf(new Path(MarkFileSystem.ROOT + text.substring(Math.min(6, text.length()))));
             return MarkFileSystem.pathOf(new Mark(mark.clusterId(), "id", mark.placement())).toString().getBytes(StandardCharsets.ISO_8859_1);
