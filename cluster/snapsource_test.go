@@ -156,6 +156,10 @@ func TestLeaderWhoseSnapshotIsDamagedHoldsNoRebuildUp(t *testing.T) {
 			k := newKit(t, testcluster.Options{Engine: "rocks", Shards: 1, Configure: smallLog})
 			fill(k, 200)
 			leader := k.Leader(1)
+			// The store shares the file. A compaction that read it would take a second voter of three away.
+			if _, _, err := k.Node(leader).CompactShard(k.ctx(), 1); err != nil {
+				t.Fatal(err)
+			}
 			if _, _, err := k.Node(leader).SnapshotShard(k.ctx(), 1); err != nil {
 				t.Fatal(err)
 			}
