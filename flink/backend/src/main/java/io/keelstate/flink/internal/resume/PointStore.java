@@ -38,34 +38,35 @@ final class PointStore implements AutoCloseable {
     /** The cluster releases pins that have had no record for twice as long. */
     private static final Duration PINS_WITHOUT_RECORD = Duration.ofMinutes(10);
 
-    private final Connection connection;
     private final Settings settings;
+    @Nullable
+    private Connection connection;
     @Nullable
     private Application state;
 
     record Stored(String id, PointRecord record) {}
 
-    /** Its client is its own, so that it hears of every rollback between two steps (RP3). */
     PointStore(Settings settings) {
         this.settings = settings;
-        connection = Connection.exclusive(settings.target());
     }
 
+    /** Its client is its own, so that it hears of every rollback between two steps (RP3). */
     Connection connection() {
+        connection = connection != null ? connection : Connection.exclusive(settings.target());
         return connection;
     }
 
     <T> T await(String doing, CompletableFuture<T> call) {
-        return StoreException.await(connection.explained(doing, call));
+        return StoreException.await(connection().explained(doing, call));
     }
 
     int clusterVersion() {
-        return await("asking for the cluster version", connection.client().clusterVersion());
+        return await("asking for the cluster version", connection().client().clusterVersion());
     }
 
     Application open(String name) {
         return await("opening the state " + settings.keyspace() + "/" + name,
-                Application.open(connection, settings.keyspace(), name));
+                Application.open(connection(), settings.keyspace(), name));
     }
 
     Application state() {
@@ -90,7 +91,7 @@ final class PointStore implements AutoCloseable {
     }
 
     private Application declarePoints() {
-        return StoreException.await(Application.declare(connection, settings.keyspace(), settings.application()
+        return StoreException.await(Application.declare(connection(), settings.keyspace(), settings.application()
                 + SUFFIX));
     }
 
@@ -213,11 +214,16 @@ final class PointStore implements AutoCloseable {
     }
 
     private void write(String doing, List<Mutation> calls) {
-        await(doing, connection.client().write(calls));
+        await(doing, connection().client().write(calls));
     }
 
+    /** Ends its client. A later use makes a new one. */
     @Override
     public void close() {
-        connection.close();
+        if (connection != null) {
+            connection.close();
+        }
+        connection = null;
+        state = null;
     }
 }

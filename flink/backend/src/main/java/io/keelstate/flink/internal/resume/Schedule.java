@@ -76,6 +76,12 @@ final class Schedule {
     }
 
     private void work() {
+        try (PointStore store = new PointStore(settings)) {
+            work(store);
+        }
+    }
+
+    private void work(PointStore store) {
         while (true) {
             CompletedCheckpointStorageLocation checkpoint;
             long since;
@@ -90,7 +96,9 @@ final class Schedule {
                 since = finalizedAt;
                 next = null;
             }
-            Optional<Duration> pause = attempt(checkpoint, since);
+            Optional<Duration> pause = attempt(store, checkpoint, since);
+            // After a lost race the client stays. A new one would wait again for a node that hangs, and lose again.
+            pause.ifPresent(length -> store.close());
             synchronized (this) {
                 losses = pause.isPresent() ? 0 : losses + 1;
                 pause.ifPresent(length -> dueAt = since + length.toNanos());
@@ -99,9 +107,9 @@ final class Schedule {
     }
 
     /** Returns how long after this checkpoint the next point is due. It is empty after a lost race. */
-    private Optional<Duration> attempt(CompletedCheckpointStorageLocation checkpoint, long since) {
+    private Optional<Duration> attempt(PointStore store, CompletedCheckpointStorageLocation checkpoint, long since) {
         long patience = settings.target().timeout().toNanos();
-        try (PointStore store = new PointStore(settings)) {
+        try {
             // With equal intervals, a checkpoint that is a moment early must not put the point off by a whole one.
             return taker.take(store, checkpoint, () -> superseded() || System.nanoTime() - since > patience)
                     == Taker.Outcome.LOST ? Optional.empty() : Optional.of(interval.minus(interval.dividedBy(10)));
