@@ -59,6 +59,11 @@ func (k *logKit) node() *Node {
 		k.t.Fatal(err)
 	}
 	n.mu.identity = *id
+	n.witness, err = witness.Load(witnessHost{replicaHost{backupHost{n}}},
+		witness.Options{DataDir: k.dir, FS: vfs.OS, Addresses: &n.addresses, Logger: n.logger})
+	if err != nil {
+		k.t.Fatal(err)
+	}
 	return n
 }
 

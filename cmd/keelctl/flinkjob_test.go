@@ -9,6 +9,7 @@ import (
 	"time"
 
 	keel "github.com/keelstate/keelstate/client"
+	"github.com/keelstate/keelstate/client/keeltest/cluster"
 )
 
 // flinkJob writes what the Flink backend writes, in a few partitions.
@@ -103,4 +104,24 @@ func (j *flinkJob) stop() *flinkJob {
 	j.each(func(s *keel.Branched, key int32) []keel.Mutation { return []keel.Mutation{s.CloseOp(key, j.id)} },
 		j.notices.CloseOp(j.key(), j.id))
 	return j
+}
+
+// flinkJobCommands runs the commands for Flink jobs, and returns what each printed as JSON.
+func flinkJobCommands(t *testing.T, c *cluster.Cluster) map[string]string {
+	t.Helper()
+	client, err := keel.Open(t.Context(), c.Endpoints())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = client.Close(t.Context()) }()
+	startFlinkJob(t, client, "billing", 1, 1).point(1).stop()
+	printed := map[string]string{}
+	for _, line := range [][]string{{"job", "list"}, {"job", "resume-points"}, {"job", "drop", "billing", "--yes"}} {
+		code, stdout, stderr := keelctl(c.Endpoints()[0], append(line, "-o", "json")...)
+		if code != exitDone {
+			t.Fatalf("%q: exit %d, %s", line, code, stderr)
+		}
+		printed["keelctl job "+line[1]] = stdout
+	}
+	return printed
 }

@@ -23,6 +23,8 @@ const (
 	pointColumns = "keyspace name id age checkpoint path state point whole problem storedMs metadataBytes"
 )
 
+const secondLookAfter = 500 * time.Millisecond
+
 var errPartialJobs = &unhealthy{"the leader of a shard did not answer, so this is incomplete; see keelctl cluster " +
 	"status"}
 
@@ -162,6 +164,11 @@ For a job without a whole point, it names the cluster checkpoint that has one, a
 		ValidArgsFunction: a.completeFlinkJobs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			reply, err := a.findJobs(cmd, &f, args)
+			// Shards answer at different instants, so a point that comes or goes just now can seem incomplete.
+			if err == nil && slices.ContainsFunc(reply.GetJobs(), hasLostItsPoints) {
+				time.Sleep(secondLookAfter)
+				reply, err = a.findJobs(cmd, &f, args)
+			}
 			if err != nil {
 				return err
 			}
@@ -173,6 +180,10 @@ For a job without a whole point, it names the cluster checkpoint that has one, a
 	return c
 }
 
+func hasLostItsPoints(j *keelstatepb.JobInfo) bool {
+	return len(wholePoints(j)) == 0 && (len(j.GetResumePoints()) > 0 || j.GetBackup() != 0)
+}
+
 // printPoints fails for a job whose points are all broken, and for a named one that has none.
 func (a *app) printPoints(reply *keelstatepb.ListJobsResponse, all, named bool) error {
 	out, now := a.list("ResumePoint", strings.Fields(pointColumns)[:6]...), time.Now()
@@ -180,7 +191,7 @@ func (a *app) printPoints(reply *keelstatepb.ListJobsResponse, all, named bool) 
 	found := false
 	for _, j := range reply.GetJobs() {
 		points := wholePoints(j)
-		if found = found || len(points) > 0; len(points) == 0 && (len(j.GetResumePoints()) > 0 || j.GetBackup() != 0) {
+		if found = found || len(points) > 0; hasLostItsPoints(j) {
 			lacking = append(lacking, withoutPoint(j))
 		}
 		if all {

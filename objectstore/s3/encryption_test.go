@@ -28,7 +28,8 @@ func encryptedBucket(want [2]string) http.HandlerFunc {
 		case r.Method == http.MethodHead:
 			w.WriteHeader(http.StatusServiceUnavailable)
 		case query.Has("uploads"):
-			fmt.Fprint(w, "<InitiateMultipartUploadResult><UploadId>1</UploadId></InitiateMultipartUploadResult>")
+			_, _ = fmt.Fprint(w, "<InitiateMultipartUploadResult><UploadId>1</UploadId>",
+				"</InitiateMultipartUploadResult>")
 		case r.Method == http.MethodPost:
 			refuse(w, http.StatusPreconditionFailed, "PreconditionFailed") // only a whole upload gets here
 		}

@@ -76,7 +76,7 @@ type Resources struct {
 // Shards returns the shards in the order of their key groups.
 func (s *Survey) Shards() (shards []Group) {
 	for _, rec := range s.View.Shards() {
-		g := Group{ID: rec.ID, Lo: int(rec.Lo), Hi: int(rec.Hi)}
+		g := Group{ID: rec.ID, Lo: rec.Lo, Hi: rec.Hi}
 		for _, r := range rec.Replicas {
 			g.Replicas = append(g.Replicas, Replica{Node: r.Node, ID: r.ReplicaID, Voter: r.Role == meta.RoleVoter})
 		}
