@@ -8,6 +8,7 @@
 #   flink.sh HOME jobmanager
 #   flink.sh HOME taskmanager                                 with two slots
 #   flink.sh HOME flights ['FLINK RUN' OPTION...]             submits the job, from HOME/input to HOME/output
+#   flink.sh HOME flink ARGUMENT...                           is Flink's command line
 set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
 home=$(realpath -m "${1:?name a directory for Flink}")
@@ -100,5 +101,6 @@ zookeeper) zookeeper "$@" ;;
 jobmanager) run org.apache.flink.runtime.entrypoint.StandaloneSessionClusterEntrypoint --configDir "$home/conf" ;;
 taskmanager) run org.apache.flink.runtime.taskexecutor.TaskManagerRunner --configDir "$home/conf" ;;
 flights) run org.apache.flink.client.cli.CliFrontend run --detached "$@" "$flights_jar" "$home/input" "$home/output" ;;
-*) echo "flink.sh: the commands are init, zookeeper, jobmanager, taskmanager and flights" >&2; exit 2 ;;
+flink) run org.apache.flink.client.cli.CliFrontend "$@" ;;
+*) echo "flink.sh: the commands are init, zookeeper, jobmanager, taskmanager, flights and flink" >&2; exit 2 ;;
 esac

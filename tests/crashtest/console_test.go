@@ -59,6 +59,29 @@ func leaveMark(t *testing.T, c *nodes) {
 	noError(t, err)
 }
 
+// showJobsInTheConsole leaves a job with ownership, and a stopped Flink job that has too many marks.
+func showJobsInTheConsole(c *nodes, b *browser) {
+	t, client := c.t, c.client()
+	c.succeed("state", "declare", "shop", "orders", "--kind", "job")
+	state, err := keel.DeclareBranched(t.Context(), client.Keyspace("flink", keel.Int32.Type()), "jobs")
+	noError(t, err)
+	const id = "7b0c5c1e9f2a4d68b3e1a0c4d5f67890"
+	const label = "job <i>fraud</i> " + id + ", operator Count 01, subtask 1/1"
+	state = state.In(string(make([]byte, 10)))
+	batch := client.Batch()
+	for n := range 101 {
+		batch.Add(state.OpenOp(int32(n), "b", "", ""), state.MarkOp(int32(n), "b", fmt.Sprint("m", n),
+			fmt.Sprint(label, ", checkpoint ", n+1), 0))
+	}
+	_, err = batch.Commit(t.Context())
+	noError(t, err)
+	b.expectText("#job-table tbody", `^<i>fraud</i>\s*Flink `+id+` flink stopped\s*marks pile up .* 100 .*`+
+		`orders\s*with ownership shop stopped [1-9]`)
+	b.expectCount("#job-table i", 0)
+	b.expectText("#problems", `Marks pile up.*<i>fraud</i>`)
+	b.expectText("#health", "Healthy")
+}
+
 func (c *nodes) succeed(args ...string) {
 	c.t.Helper()
 	_, err := c.ctl(args...)
@@ -121,6 +144,9 @@ func TestKillAndSplitInTheConsole(t *testing.T) {
 		}
 	}
 	b.screenshot("healthy")
+	b.expectCount("#job-table table", 0)
+	showJobsInTheConsole(c, b)
+	b.screenshot("jobs")
 
 	b.pointAt("#heat .u-over", 0.99, 0.5)
 	b.expectText("#heat-readout", `key group \d+ in S\d: .* keys/s`)

@@ -60,7 +60,7 @@ func TestFlinkCountsOnceThroughKillsAndSplits(t *testing.T) {
 		"state.backend.keelstate.tls-dir: "+filepath.Join(certs, "job"))
 	taskManagers := []*procs.Process{f.start("taskmanager"), f.start("taskmanager")}
 	job := f.submitFlights("--parallelism", strconv.Itoa(parallelism))
-	feed := f.feedFlights()
+	feed := f.feedFlights("output")
 	feed.goesOn("before the faults")
 
 	for i := range taskManagers {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -27,12 +28,16 @@ type flinkFeed struct {
 	rows         []string // fed round and round
 	fed, counted atomic.Int64
 	stop         func()
+	// outputs has a folder for each job that reads the flights.
+	outputs []string
+	// repeats says that the jobs go back to earlier points, and so may give a count again.
+	repeats bool
 }
 
-func (f *flink) feedFlights() *flinkFeed {
+func (f *flink) feedFlights(outputs ...string) *flinkFeed {
 	text, err := os.ReadFile("../../examples/flights/testdata/flights-20k.csv")
 	noError(f.t, err)
-	feed := &flinkFeed{flink: f, rows: slices.Collect(strings.Lines(string(text)))[1:]}
+	feed := &flinkFeed{flink: f, outputs: outputs, rows: slices.Collect(strings.Lines(string(text)))[1:]}
 	ctx, cancel := context.WithCancel(f.t.Context())
 	var feeding sync.WaitGroup
 	feeding.Go(func() {
@@ -57,15 +62,21 @@ func (f *flink) feedFlights() *flinkFeed {
 }
 
 // output returns the committed lines: for each flight, the summary of its origin so far.
-func (f *flinkFeed) output() (lines []string) {
-	files, err := filepath.Glob(filepath.Join(f.home, "output", "*", "part-*"))
+func (f *flinkFeed) output(folder string) (lines []string) {
+	files, err := filepath.Glob(filepath.Join(f.home, folder, "*", "part-*"))
 	noError(f.t, err)
 	for _, file := range files {
 		text, err := os.ReadFile(file)
 		noError(f.t, err)
 		lines = slices.AppendSeq(lines, strings.Lines(string(text)))
 	}
-	return lines
+	seen := map[[2]string]bool{}
+	return slices.DeleteFunc(lines, func(line string) bool {
+		count := [2]string(strings.SplitN(line, ",", 3))
+		again := seen[count]
+		seen[count] = true
+		return again && f.repeats
+	})
 }
 
 // goesOn waits until the job has committed rows that are fed only after this call.
@@ -84,7 +95,10 @@ func (f *flinkFeed) finish() {
 func (f *flinkFeed) awaitCount(fed int, when string) {
 	f.t.Helper()
 	f.await(fmt.Sprintf("%d rows are counted %s", fed, when), func() error {
-		counted := len(f.output())
+		counted := math.MaxInt
+		for _, folder := range f.outputs {
+			counted = min(counted, len(f.output(folder)))
+		}
 		if f.counted.Store(int64(counted)); counted < fed {
 			return fmt.Errorf("%d are", counted)
 		}
@@ -92,8 +106,14 @@ func (f *flinkFeed) awaitCount(fed int, when string) {
 	})
 }
 
-// judge requires the counts 1 to n once each for an origin with n flights, and the right summary with the last.
 func (f *flinkFeed) judge() {
+	for _, folder := range f.outputs {
+		f.judgeOne(folder)
+	}
+}
+
+// judgeOne requires the counts 1 to n once each for an origin with n flights, and the right summary with the last.
+func (f *flinkFeed) judgeOne(folder string) {
 	type origin struct {
 		flights, distance int
 		destinations      map[string]int
@@ -111,7 +131,7 @@ func (f *flinkFeed) judge() {
 		o.distance += distance
 		o.destinations[row[4]]++
 	}
-	output, lines := f.output(), map[string][]string{}
+	output, lines := f.output(folder), map[string][]string{}
 	for _, line := range output {
 		fields := strings.Split(strings.TrimSpace(line), ",")
 		lines[fields[0]+","+fields[1]] = fields

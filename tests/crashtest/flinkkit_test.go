@@ -16,7 +16,10 @@ import (
 	"github.com/keelstate/keelstate/tests/procs"
 )
 
-const flinkScript = "../../scripts/flink.sh"
+const (
+	flinkScript = "../../scripts/flink.sh"
+	flightsJar  = "../../flink/flights/target/flights.jar"
+)
 
 // flink is ZooKeeper, a JobManager and its TaskManagers, as processes.
 type flink struct {
@@ -114,12 +117,16 @@ func (f *flink) await(what string, look func() error) {
 // submitFlights returns the job's path in the REST API.
 func (f *flink) submitFlights(options ...string) string {
 	f.await("the JobManager answers", func() error { return f.call(http.MethodGet, "overview", &struct{}{}) })
-	out := f.run(append([]string{"flights"}, options...)...)
+	return "jobs/" + f.submitted(f.run(append([]string{"flights"}, options...)...))
+}
+
+// submitted finds the job's id in the output of flink run.
+func (f *flink) submitted(out string) string {
 	id := regexp.MustCompile(`submitted with JobID (\w+)`).FindStringSubmatch(out)
 	if id == nil {
 		f.t.Fatalf("flink run names no job:\n%s", out)
 	}
-	return "jobs/" + id[1]
+	return id[1]
 }
 
 func (f *flink) cancel(job string) {

@@ -129,6 +129,7 @@ func TestKillWatchedByPrometheus(t *testing.T) {
 	c.succeed("checkpoint", "create")
 	stopLoad()
 	leaveMark(t, c)
+	c.succeed("quota", "set", "shop", "--stored-bytes", "1GiB")
 
 	var dashboard struct {
 		Panels []struct{ Targets []struct{ Expr string } }
