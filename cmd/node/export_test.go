@@ -82,12 +82,17 @@ func TestSavedStateIsExportedAsPartial(t *testing.T) {
 	noError(t, err)
 	v, err := keel.DeclareValue(ctx, c.Keyspace("shop", keel.String.Type()), "v", keel.String)
 	noError(t, err)
-	_, err = v.Set(ctx, "k", "acknowledged")
-	noError(t, err)
+	for _, key := range strings.Split("abcdefgh", "") { // both shards have the state afterwards
+		_, err = v.Set(ctx, key, "acknowledged")
+		noError(t, err)
+	}
 	_, err = keel.NewBroadcast(c, "rates", keel.String, keel.String).Put(ctx, "eur", "broadcast too")
 	noError(t, err)
 	noError(t, c.Close(ctx))
 
+	// A node that still has its lock takes the directory for moved, and saves nothing. It cannot take this one.
+	noError(t, os.Symlink("absent/LOCK", filepath.Join(p.conf.dataDir, "link")))
+	noError(t, os.Rename(filepath.Join(p.conf.dataDir, "link"), filepath.Join(p.conf.dataDir, "LOCK")))
 	noError(t, os.Rename(p.conf.dataDir, p.conf.dataDir+".old"))
 	noError(t, os.RemoveAll(p.conf.dataDir+".old"))
 	var code int
