@@ -70,8 +70,8 @@ class RolesTest {
             state(backend, VALUE).update(1);
             new Coordinator(owner).complete(1, backend);
             String path = new Points(cluster).newest(owner.job);
-            for (String[] role : new String[][] {{"--read", "points"}, {"--write", "other"},
-                    {"--read", "points", "--write", "other"}}) {
+            for (String roles : List.of("--read points", "--write other", "--read points --write other")) {
+                String[] role = roles.split(" ");
                 Path certificate = cluster.clientCertificate("pointuser" + role[1] + role.length, role);
                 owner.config.set(KeelstateOptions.TLS_DIR, certificate.toString());
                 assertThatThrownBy(() -> new Coordinator(owner).resolve(path))
