@@ -157,7 +157,8 @@ func (s *Store) linkFiles(dir string) error {
 	if err := s.flushLocked(); err != nil {
 		return err
 	}
-	if err := withoutSyncs(dir, func() error { return checkpoint.CreateCheckpoint(dir, 0) }); err != nil {
+	create := func() error { return withoutSyncs(dir, func() error { return checkpoint.CreateCheckpoint(dir, 0) }) }
+	if err := s.whileWaking(wakeEvery, create); err != nil {
 		return classify(err)
 	}
 	if err := s.failed(); err != nil {
