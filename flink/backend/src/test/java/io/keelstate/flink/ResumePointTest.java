@@ -182,6 +182,22 @@ class ResumePointTest {
         assertThat(valueAt(rescue)).isEqualTo(7);
     }
 
+    // This is what flink savepoint -d calls.
+    @Test
+    void disposingOfARetainedCheckpointReleasesOnlyItsMarks() throws Exception {
+        Coordinator flink = new Coordinator(rig);
+        var backend = holding(1);
+        String first = flink.finalized(1, backend, OperatorSubtaskState.builder()).getExternalPointer();
+        backend.notifyCheckpointComplete(1);
+        Coordinator.awaitIdle(rig.job);
+        String point = points.newest(rig.job);
+        flink.complete(2, backend);
+        Checkpoints.disposeSavepoint(first, rig.config, rig.classLoader, null);
+        Await.until(() -> assertThat(cluster.keelctl("mark", "list", "--label", rig.job.toString(), "-o", "json"))
+                .contains(", checkpoint 2").doesNotContain(", checkpoint 1"));
+        assertThat(valueAt(point)).isEqualTo(1);
+    }
+
     @Test
     void intervalSkipsCheckpointsAndZeroKeepsNone() throws Exception {
         rig.config.set(KeelstateOptions.RESUME_POINTS_INTERVAL, Duration.ofHours(1));
