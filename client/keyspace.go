@@ -217,7 +217,7 @@ type Keyspace struct {
 }
 
 // Keyspace names a keyspace; nothing is sent. The cluster refuses declarations
-// with another key type than the keyspace's first.
+// with another key type than the keyspace's other states.
 func (c *Client) Keyspace(name string, keyType Type) *Keyspace {
 	return &Keyspace{client: c, name: name, keyType: keyType}
 }

@@ -31,8 +31,8 @@
 //	ME3  The list of the ended is bounded. What was cut from it ended at or below
 //	     View.EndedFloor; whoever has not read that far compares with the set of
 //	     the living instead.
-//	ME4  A keyspace's key type and a state's kind, types, function and codec never
-//	     change under one id.
+//	ME4  A state's kind, types, function and codec never change under one id. The
+//	     states of a keyspace have one key type.
 //	ME5  A node's disk, once bound, changes only by BindDiskTxn; no two nodes have
 //	     the same disk.
 //	ME6  The ranges of the shards tile [0, M) from the moment they are placed.

@@ -3,6 +3,7 @@ package meta
 import (
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/keelstate/keelstate/broadcast"
 	"github.com/keelstate/keelstate/internal/base"
@@ -15,7 +16,7 @@ import (
 // cannot know (kinds, types, functions and what goes together).
 //
 // If an equal state exists, it is returned and the transaction is empty, or changes its TTL or schema. If it
-// exists otherwise, or the keyspace has another key type, the error is
+// exists otherwise, or the keyspace has states of another key type, the error is
 // base.ErrConflict with the field. Else the declaration with its new id is
 // returned with created set; it counts once the transaction has succeeded.
 func DeclareTxn(v *View, want Declaration, validate func(*Declaration) error) (txn broadcast.Txn, decl *Declaration, created bool, err error) {
@@ -35,7 +36,8 @@ func DeclareTxn(v *View, want Declaration, validate func(*Declaration) error) (t
 		return txn, nil, false, err
 	}
 	ks := v.Keyspace(want.Keyspace)
-	if ks != nil && ks.KeyType != want.KeyType {
+	retyped := ks != nil && ks.KeyType != want.KeyType
+	if retyped && slices.ContainsFunc(v.States(), func(d *Declaration) bool { return d.Keyspace == ks.Name }) {
 		return txn, nil, false, differs("key_type", "keyspace "+want.Keyspace, ks.KeyType, want.KeyType)
 	}
 	if have := v.State(want.Keyspace, want.Name); have != nil {
@@ -56,10 +58,13 @@ func DeclareTxn(v *View, want Declaration, validate func(*Declaration) error) (t
 	want.ID = uint32(id)
 	var b builder
 	b.advance(v, counterState, id+1)
-	if ks == nil {
-		b.replace(kindKeyspace, nameKey(kindKeyspace, want.Keyspace), 0, Keyspace{Name: want.Keyspace, KeyType: want.KeyType})
-	} else {
-		b.expect(nameKey(kindKeyspace, want.Keyspace), ks.Revision)
+	switch key, record := nameKey(kindKeyspace, want.Keyspace), (Keyspace{Name: want.Keyspace, KeyType: want.KeyType}); {
+	case ks == nil:
+		b.replace(kindKeyspace, key, 0, record)
+	case retyped: // a state that was declared meanwhile has advanced the counter
+		b.replace(kindKeyspace, key, ks.Revision, record)
+	default:
+		b.expect(key, ks.Revision)
 	}
 	b.replace(kindState, nameKey(kindState, stateName(want.Keyspace, want.Name)), 0, want)
 	txn, err = b.done()
@@ -120,8 +125,8 @@ func differs(field, what, have, want string) error {
 }
 
 // DropTxn drops a state, with its change feed. Its number goes to the list of the dropped, until
-// PurgeDroppedTxn; its name may be declared again and gets a new number. The
-// keyspace and its key type stay. The error is base.ErrNotFound if there is none.
+// PurgeDroppedTxn; its name may be declared again and gets a new number. A
+// keyspace without states takes any key type. The error is base.ErrNotFound if there is none.
 func DropTxn(v *View, keyspace, name string) (broadcast.Txn, error) {
 	d := v.State(keyspace, name)
 	if d == nil {

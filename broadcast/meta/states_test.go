@@ -69,7 +69,7 @@ func TestNamesThatCannotBeKeysAreRefused(t *testing.T) {
 	wantField(t, "text that JSON would change", err, base.ErrInvalid, "function")
 }
 
-func TestDroppedStateGetsANewNumberAndTheKeyspaceKeepsItsType(t *testing.T) {
+func TestDroppedStateGetsANewNumberAndTheKeyspaceIsFree(t *testing.T) {
 	w := newWorld(t, broadcast.Options{})
 	declare := func(kind, keyType string) (*Declaration, error) {
 		txn, d, _, err := DeclareTxn(w.view(), Declaration{Keyspace: "ks", Name: "s", Kind: kind, KeyType: keyType}, nil)
@@ -89,11 +89,12 @@ func TestDroppedStateGetsANewNumberAndTheKeyspaceKeepsItsType(t *testing.T) {
 	}
 	_, err := DropTxn(v, "ks", "s")
 	wantField(t, "dropping twice", err, base.ErrNotFound, "name")
-	if _, err := declare("value", "int64"); !errors.Is(err, base.ErrConflict) {
-		t.Errorf("the keyspace forgot its key type: %v", err)
-	}
-	if d, err := declare("list", "string"); err != nil || d.ID != 2 {
+	late, _, _, err := DeclareTxn(v, Declaration{Keyspace: "ks", Name: "t", Kind: "value", KeyType: "bytes"}, nil)
+	if d, err := declare("list", "int64"); err != nil || d.ID != 2 || w.view().Keyspace("ks").KeyType != "int64" {
 		t.Errorf("declared again: %+v, %v", d, err)
+	}
+	if err != nil || !errors.Is(w.try(late), base.ErrPrecondition) {
+		t.Errorf("a keyspace got two key types: %v", err)
 	}
 	w.do(PurgeDroppedTxn(w.view(), []uint32{1, 2, 77}), nil)
 	if v := w.view(); len(v.Dropped()) != 0 || v.StateByID(2) == nil {
@@ -187,6 +188,10 @@ func TestDeclarationRules(t *testing.T) {
 				if exists {
 					w.do(txn, nil)
 					delete(have, ks+"/"+name)
+					delete(keyTypes, ks)
+					for _, d := range have {
+						keyTypes[d.Keyspace] = d.KeyType
+					}
 				}
 			},
 			"purge": func(t *rapid.T) {
