@@ -375,3 +375,12 @@ func (n *Node) MuteUploadReports() {
 		return json.Marshal(res)
 	})
 }
+
+// HoldForRecovery does what the coordinator of a recovery asks of a survivor before its last survey.
+func (n *Node) HoldForRecovery(incarnation base.Incarnation, muted ...base.GroupID) error {
+	call, err := json.Marshal(map[string]any{"hold": map[string]any{"incarnation": incarnation, "muted": muted}})
+	if err == nil {
+		_, err = n.recovery.Serve(n.ctx, n.opts.NodeID, call)
+	}
+	return err
+}

@@ -331,6 +331,34 @@ func TestOneLostShardContinuesFromTheNewestWholeCheckpoint(t *testing.T) {
 	})
 }
 
+func TestShardLostAfterARestoreContinuesFromTheRestoredCheckpoint(t *testing.T) {
+	t.Parallel()
+	eachEngine(t, func(t *testing.T, engine string) {
+		old, m, _ := newUnreplicated(t, engine)
+		m.putAll(1)
+		taken := old.mustCreate()
+		k := old.sharing(testcluster.Options{Engine: engine, Shards: 3, Replication: 1})
+		k.restored(snapshot.MetadataKey(old.Node(0).Identity().Cluster, taken.Number))
+		m = &members{k.kit, 0}
+		before := m.topology()
+		m.putAll(2)
+
+		plan := m.recoverFrom(m.lose(2))
+		lost, kept := stepFrom(t, plan, recovery.FromCheckpoint), plan.Steps[1]
+		if !lost.Restored || lost.Checkpoint != taken.Number || lost.LastWriteMs == 0 ||
+			lost.LastWriteMs >= kept.LastWriteMs {
+			t.Fatalf("%+v", plan)
+		}
+		m.restartAll()
+		for i := range spreadKeys {
+			want := map[bool]uint64{true: 1, false: 2}[m.shardOfKey(before, spreadKey(i)).Replicas[0].Node == "n3"]
+			if got := m.valueOf(spreadKey(i)); got != want {
+				t.Fatalf("%s is %d, not %d", spreadKey(i), got, want)
+			}
+		}
+	})
+}
+
 func (m *members) rollBackTo(number uint64) {
 	m.t.Helper()
 	var last *cluster.RollbackInfo

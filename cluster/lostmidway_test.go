@@ -245,6 +245,40 @@ func TestHealthyShardInTheMiddleOfASplitLosesNoWrite(t *testing.T) {
 	m.wantAll(1)
 }
 
+// A shard that a recovery is about to replace would acknowledge writes that its plan has not seen.
+func TestRestartedSurvivorsKeepAHeldShardClosed(t *testing.T) {
+	t.Parallel()
+	m := newMidway(t, testcluster.Options{Shards: 2})
+	req := m.lose(2)
+	holdAndRestart := func() {
+		for _, i := range m.Running() {
+			m.noError(m.Node(i).HoldForRecovery(1, 1))
+		}
+		for _, i := range m.Running() {
+			m.Restart(i)
+		}
+		eventually(t, "the other shard serves", func() bool { return m.Node(0).Leads(2) || m.Node(1).Leads(2) })
+		for _, i := range m.Running() {
+			if _, err := m.Node(i).AppliedCommand(1); err == nil {
+				t.Fatalf("the held shard runs on node %d", i)
+			}
+		}
+	}
+	holdAndRestart()
+	for _, i := range m.Running() {
+		m.noError(m.Node(i).HoldForRecovery(0)) // the coordinator gives up
+	}
+	m.putAll(2)
+
+	holdAndRestart()
+	m.wantSources(m.recoverFrom(req), "majority replica! majority")
+	m.wantAll(2)
+	eventually(t, "the hold is removed", func() bool {
+		_, err := os.Stat(filepath.Join(m.Dir(0), "HOLD"))
+		return errors.Is(err, os.ErrNotExist)
+	})
+}
+
 func TestHealthyShardInTheMiddleOfAMoveKeepsItsGroup(t *testing.T) {
 	t.Parallel()
 	m := newMidway(t, testcluster.Options{})

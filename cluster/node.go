@@ -128,6 +128,9 @@ func New(o Options) (*Node, error) {
 	if err := n.openDir(); err != nil {
 		return nil, err
 	}
+	if err := n.recovery.LoadHold(); err != nil {
+		return nil, err
+	}
 	if err := n.loadWitness(); err != nil {
 		return nil, err
 	}

@@ -68,7 +68,7 @@ func (n *Node) reconcileBeside(id base.GroupID) {
 		select {
 		case n.opening <- struct{}{}:
 			// It may have waited for long: the newest record counts.
-			if v, err := n.metaView(); err == nil && n.recovery.Holds(v) {
+			if v, err := n.metaView(); err == nil && n.recovery.Holds(v, id) {
 				n.logger.Debug("a recovery is about to start; the replica stays as it is", "group", id.String())
 			} else if err == nil && n.leftOver(v, id) {
 				if err := n.removeLeftover(v, id); err != nil && n.ctx.Err() == nil {

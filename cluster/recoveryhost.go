@@ -25,7 +25,7 @@ func (n *Node) Recover(ctx context.Context, req RecoverRequest) (*RecoveryPlan, 
 
 func (n *Node) newRecovery() *recovery.Manager {
 	return recovery.New(recoveryHost{backupHost{n}}, recovery.Options{NodeID: n.opts.NodeID, MaxClusterVersion: n.opts.MaxClusterVersion,
-		Objects: n.opts.Objects, CheckInterval: n.opts.CheckInterval, Logger: n.logger})
+		DataDir: n.opts.DataDir, Objects: n.opts.Objects, CheckInterval: n.opts.CheckInterval, Logger: n.logger})
 }
 
 // recoveryHost implements recovery.Node.

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"encoding/binary"
 	"slices"
 
 	"github.com/keelstate/keelstate/engine"
@@ -16,7 +17,7 @@ type Forecast struct {
 // NewForecast starts at the state of a header.
 func NewForecast(h *Header) *Forecast { return &Forecast{core: h.core} }
 
-// Header has the identity, range, epoch and incarnation after the entries so far.
+// Header has the identity, range, epoch, incarnation and clock after the entries so far.
 func (f *Forecast) Header() *Header {
 	h := &Header{}
 	h.setCore(f.core)
@@ -29,6 +30,10 @@ var reshapingKinds = []CommandKind{CommandInit, CommandSplit, CommandFreeze, Com
 // returns it, decoded and valid until the next call.
 func (f *Forecast) Step(command []byte) (*Command, error) {
 	const kindAt = 2
+	if len(command) > kindAt && CommandKind(command[kindAt]) == CommandWrite {
+		stampMs, _ := binary.Uvarint(command[kindAt+1:])
+		f.core.clockMs = max(f.core.clockMs, stampMs)
+	}
 	if len(command) > kindAt && !slices.Contains(reshapingKinds, CommandKind(command[kindAt])) {
 		return nil, nil
 	}

@@ -170,6 +170,10 @@ type RecoveryStep struct {
 	Node          string `protobuf:"bytes,5,opt,name=node,proto3" json:"node,omitempty"`
 	Checkpoint    uint64 `protobuf:"varint,6,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`
 	MayLoseWrites bool   `protobuf:"varint,7,opt,name=may_lose_writes,json=mayLoseWrites,proto3" json:"may_lose_writes,omitempty"`
+	// The checkpoint is the other cluster's from which this one was restored.
+	Restored bool `protobuf:"varint,8,opt,name=restored,proto3" json:"restored,omitempty"`
+	// The source has no write after this time, in milliseconds since 1970; 0 if it is not known.
+	LastWriteMs   uint64 `protobuf:"varint,9,opt,name=last_write_ms,json=lastWriteMs,proto3" json:"last_write_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -253,6 +257,20 @@ func (x *RecoveryStep) GetMayLoseWrites() bool {
 	return false
 }
 
+func (x *RecoveryStep) GetRestored() bool {
+	if x != nil {
+		return x.Restored
+	}
+	return false
+}
+
+func (x *RecoveryStep) GetLastWriteMs() uint64 {
+	if x != nil {
+		return x.LastWriteMs
+	}
+	return 0
+}
+
 var File_keelstate_v1_recovery_proto protoreflect.FileDescriptor
 
 const file_keelstate_v1_recovery_proto_rawDesc = "" +
@@ -267,7 +285,7 @@ const file_keelstate_v1_recovery_proto_rawDesc = "" +
 	"\toperation\x18\x01 \x01(\x04R\toperation\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x120\n" +
 	"\x05steps\x18\x03 \x03(\v2\x1a.keelstate.v1.RecoveryStepR\x05steps\x12\x14\n" +
-	"\x05notes\x18\x04 \x03(\tR\x05notes\"\xe2\x01\n" +
+	"\x05notes\x18\x04 \x03(\tR\x05notes\"\xa2\x02\n" +
 	"\fRecoveryStep\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x1d\n" +
 	"\n" +
@@ -278,7 +296,9 @@ const file_keelstate_v1_recovery_proto_rawDesc = "" +
 	"\n" +
 	"checkpoint\x18\x06 \x01(\x04R\n" +
 	"checkpoint\x12&\n" +
-	"\x0fmay_lose_writes\x18\a \x01(\bR\rmayLoseWrites2]\n" +
+	"\x0fmay_lose_writes\x18\a \x01(\bR\rmayLoseWrites\x12\x1a\n" +
+	"\brestored\x18\b \x01(\bR\brestored\x12\"\n" +
+	"\rlast_write_ms\x18\t \x01(\x04R\vlastWriteMs2]\n" +
 	"\bRecovery\x12Q\n" +
 	"\x0eRecoverCluster\x12#.keelstate.v1.RecoverClusterRequest\x1a\x1a.keelstate.v1.RecoveryPlanB<Z:github.com/keelstate/keelstate/api/keelstatepb;keelstatepbb\x06proto3"
 

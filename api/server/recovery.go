@@ -34,7 +34,8 @@ func (v *recoveryService) RecoverCluster(ctx context.Context, r *keelstatepb.Rec
 	for _, s := range plan.Steps {
 		out.Steps = append(out.Steps, &keelstatepb.RecoveryStep{Shard: uint64(s.Group), NextShard: uint64(s.Next),
 			Range:  &keelstatepb.Range{Lo: uint32(s.Range.Lo), Hi: uint32(s.Range.Hi)},
-			Source: s.From, Node: string(s.Node), Checkpoint: s.Checkpoint, MayLoseWrites: s.MayLoseWrites})
+			Source: s.From, Node: string(s.Node), Checkpoint: s.Checkpoint, MayLoseWrites: s.MayLoseWrites,
+			Restored: s.Restored, LastWriteMs: s.LastWriteMs})
 	}
 	return out, nil
 }

@@ -34,6 +34,8 @@ func goldenRecords() map[string]struct {
 			Origin: &ShardOrigin{Parent: 3, Epoch: 2, Index: 1 << 40, Voters: []base.NodeID{"n1"}}}},
 		"shard-source": {kindShard, &Shard{ID: 5, Lo: 32, Hi: 64, Epoch: 3, Birth: 7, Replicas: replicas(1, "n1"), PreferredLeader: "n1", MaxGeneration: 1,
 			Source: &ShardSource{Node: "n1", Group: 3, Kept: "groups/4/split", Checkpoint: 12}}},
+		"shard-restored-source": {kindShard, &Shard{ID: 3, Hi: 8, Epoch: 2,
+			Source: &ShardSource{Node: "n1", Checkpoint: 4, Restored: true}}},
 		"cluster-recovered": {kindCluster, &Cluster{ID: "00ff", KeyGroups: 128, Replication: 3, Engine: "rocks", Incarnation: 3, FormatVersion: 4, CreatedMs: 1,
 			Recovery: ClusterRecovery{Operation: 9, Incarnation: 3, Epoch: 5, Content: 2, Sequence: 1_700_000_000_000_000}}},
 		"keyspace":    {kindKeyspace, &Keyspace{Name: "origin", KeyType: "tuple(string,int32)"}},

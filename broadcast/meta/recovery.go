@@ -55,6 +55,8 @@ type ShardSource struct {
 	Kept string `json:"kept,omitempty"`
 	// Checkpoint is the source if it is not 0.
 	Checkpoint uint64 `json:"checkpoint,omitempty"`
+	// Restored says that it is the other cluster's checkpoint with which this one was founded. It needs Version5.
+	Restored bool `json:"restored,omitempty"`
 }
 
 // Empty reports whether the shard begins without data.

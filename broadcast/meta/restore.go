@@ -123,6 +123,11 @@ func (v *View) RestoreUnderWay() *FoundingRestore {
 	if !v.FoundingUnderWay() {
 		return nil
 	}
+	return v.RestoredFrom()
+}
+
+// RestoredFrom returns the checkpoint with which the cluster was founded, or nil.
+func (v *View) RestoredFrom() *FoundingRestore {
 	_, spec, err := v.FoundingOperation()
 	if err != nil {
 		return nil

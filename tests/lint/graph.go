@@ -179,7 +179,7 @@ func mayImport() map[string][]string {
 		"cluster/internal/raftgroup":      {"internal", "cluster/internal/logbridge", "cluster/internal/datadir", "cluster/raftlog", "cluster/transport", "broadcast/meta"},
 		"cluster/internal/system":         {"internal", "cluster/internal/zones", "cluster/internal/datadir", "cluster/internal/raftgroup", "cluster/transport", "broadcast", "snapshot"},
 		"cluster/internal/backup":         {"internal", "cluster/internal/datadir", "cluster/internal/raftgroup", "cluster/internal/system", "cluster/checkpoint", "cluster/raftlog", "raftfsm", "engine", "keygroup", "broadcast", "snapshot", "objectstore"},
-		"cluster/internal/recovery":       {"internal", "cluster/internal/raftgroup", "cluster/internal/system", "cluster/internal/backup", "keygroup", "broadcast", "snapshot", "objectstore"},
+		"cluster/internal/recovery":       {"internal", "cluster/internal/datadir", "cluster/internal/raftgroup", "cluster/internal/system", "cluster/internal/backup", "keygroup", "broadcast", "snapshot", "objectstore"},
 		"cluster/internal/replica":        {"internal", "cluster/internal/backup", "cluster/internal/datadir", "cluster/internal/disk", "cluster/internal/handover", "cluster/internal/metrics", "cluster/internal/proposer", "cluster/internal/raftgroup", "cluster/internal/recovery", "cluster/internal/rescale", "cluster/internal/snapstore", "cluster/internal/sweeper", "cluster/raftlog", "cluster/transport", "raftfsm", "engine", "keygroup", "broadcast/meta", "snapshot"},
 		"cluster/internal/snapstore":      {"internal", "cluster/internal/datadir", "snapshot"},
 		"cluster/internal/sweeper":        {"internal", "raftfsm", "engine", "keygroup"},

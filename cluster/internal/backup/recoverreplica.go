@@ -78,14 +78,14 @@ func (r *Shard) openRecoverySource(ctx context.Context, v *meta.View, rec *meta.
 		}
 		return []engine.Store{store}, nil
 	}
-	kept := v.Checkpoint(rec.Source.Checkpoint)
-	switch {
-	case r.node.opts.Objects == nil:
+	if r.node.opts.Objects == nil {
 		return nil, ErrNoObjectStore()
-	case kept == nil:
-		return nil, fmt.Errorf("checkpoint %d was deleted: %w", rec.Source.Checkpoint, base.ErrNotFound)
 	}
-	c, _, err := snapshot.ReadCheckpoint(ctx, r.node.opts.Objects, CheckpointKey(v, kept), kept.MetadataSHA256)
+	key, sum, err := locate(v, rec.Source)
+	if err != nil {
+		return nil, err
+	}
+	c, _, err := snapshot.ReadCheckpoint(ctx, r.node.opts.Objects, key, sum)
 	if err != nil {
 		return nil, err
 	}
@@ -94,6 +94,17 @@ func (r *Shard) openRecoverySource(ctx context.Context, v *meta.View, rec *meta.
 		return nil, err
 	}
 	return r.openSources(ctx, r.seedDir(), fetched)
+}
+
+// locate returns the key and checksum of the metadata of a source that is a checkpoint.
+func locate(v *meta.View, source *meta.ShardSource) (string, meta.Sum, error) {
+	if from := v.RestoredFrom(); source.Restored && from != nil {
+		return from.Key, from.SHA256, nil
+	}
+	if kept := v.Checkpoint(source.Checkpoint); !source.Restored && kept != nil {
+		return CheckpointKey(v, kept), kept.MetadataSHA256, nil
+	}
+	return "", meta.Sum{}, fmt.Errorf("checkpoint %d was deleted: %w", source.Checkpoint, base.ErrNotFound)
 }
 
 // Prepared reports whether the replica has the files for the entry of a rollback.

@@ -30,7 +30,7 @@ const (
 
 // DeleteClaimed deletes a claimed checkpoint beside the caller, if it is time.
 func (n *Manager) DeleteClaimed(v *meta.View) error {
-	if n.claim.settled.Load() || v.FoundingUnderWay() {
+	if n.claim.settled.Load() || v.FoundingUnderWay() || v.RunningRecovery() != nil {
 		return nil
 	}
 	_, spec, err := v.FoundingOperation()

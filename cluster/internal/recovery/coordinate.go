@@ -9,7 +9,6 @@ import (
 
 	"github.com/keelstate/keelstate/broadcast"
 	"github.com/keelstate/keelstate/broadcast/meta"
-	"github.com/keelstate/keelstate/cluster/internal/backup"
 	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
 	"github.com/keelstate/keelstate/cluster/internal/system"
 	"github.com/keelstate/keelstate/internal/base"
@@ -280,30 +279,6 @@ func (a *attempt) checkStoreIsNotAhead(ctx context.Context) error {
 			"it may have a newer checkpoint, which the recovered cluster would delete", err))
 	}
 	return nil
-}
-
-// decideWithCheckpoint plans with the newest checkpoint whose objects are all there.
-func (a *attempt) decideWithCheckpoint(ctx context.Context) (*decision, error) {
-	for _, a.checkpoint = range usableCheckpoints(a.view) {
-		d := decide(a.facts)
-		if !slices.ContainsFunc(d.Steps, func(s Step) bool { return s.From == FromCheckpoint }) {
-			return d, nil
-		}
-		if a.opts.Objects == nil {
-			return nil, backup.ErrNoObjectStore()
-		}
-		_, err := snapshot.VerifyCheckpoint(ctx, a.opts.Objects, backup.CheckpointKey(a.view, a.checkpoint), snapshot.VerifyOptions{})
-		switch {
-		case err == nil:
-			return d, nil
-		case !errors.Is(err, base.ErrCorrupt) && !errors.Is(err, base.ErrNotFound):
-			return nil, refuse(base.ErrPrecondition, "checkpoint", "the plan needs checkpoint %d, which cannot be read (%s); restore access to the object store",
-				a.checkpoint.Number, err.Error())
-		}
-		a.notes = append(a.notes, fmt.Sprintf("checkpoint %d is damaged and not used: %v", a.checkpoint.Number, err))
-	}
-	a.checkpoint = nil
-	return decide(a.facts), nil
 }
 
 // checkSources lets a dry run show what would be emptied.

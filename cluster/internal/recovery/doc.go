@@ -14,6 +14,7 @@
 //	RC2  Every other key group continues from its newest copy, whatever the shard map says.
 //	RC3  The system group is taken over only if no survivor can be elected in it, and by the
 //	     survivor with the newest log.
-//	RC4  Groups that are replaced commit nothing after the survey that the plan is made from.
+//	RC4  Groups that are replaced commit nothing after the survey that the plan is made from,
+//	     even if a survivor restarts.
 //	RC5  No node deletes a former shard's files before the recovery has ended.
 package recovery

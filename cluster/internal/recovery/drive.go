@@ -22,7 +22,7 @@ func (m *Manager) Run(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		m.expireHold()
+		m.endHold(ctx)
 		if s, err := m.host.System(); err == nil {
 			if err := m.step(ctx, s); err != nil && ctx.Err() == nil {
 				m.opts.Logger.Warn("following a recovery", "error", err)

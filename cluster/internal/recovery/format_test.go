@@ -2,7 +2,9 @@ package recovery
 
 import (
 	"encoding/json"
+	"errors"
 	"flag"
+	"log/slog"
 	"os"
 	"testing"
 
@@ -38,6 +40,30 @@ func TestGoldenCalls(t *testing.T) {
 	if want, rerr := os.ReadFile(path); err != nil || rerr != nil || string(got) != string(want) {
 		t.Fatalf("%v, %v; this build writes:\n%s", err, rerr, got)
 	}
+}
+
+func TestGoldenHold(t *testing.T) {
+	const dir = "testdata/golden/v5"
+	m := New(nil, Options{DataDir: dir, Logger: slog.New(slog.DiscardHandler)})
+	if err := m.LoadHold(); err != nil {
+		t.Fatal(err)
+	}
+	got, err := json.Marshal(storedHold{holdVersion, m.held()})
+	want, _ := os.ReadFile(dir + "/HOLD")
+	if h := m.held(); err != nil || string(got) != string(want) || h.Incarnation != 2 || len(h.Muted) != 2 {
+		t.Fatalf("%+v is written as %s, %v", h, got, err)
+	}
+}
+
+func FuzzHold(f *testing.F) {
+	f.Add([]byte(`{"version":1,"incarnation":2,"muted":[1,3]}`))
+	f.Add([]byte(`{"version":2}`))
+	f.Fuzz(func(t *testing.T, raw []byte) {
+		_, err := parseHold(raw)
+		if err != nil && !errors.Is(err, base.ErrCorrupt) && !errors.Is(err, base.ErrFormatVersion) {
+			t.Fatal(err)
+		}
+	})
 }
 
 // Whatever a node answers, the plan covers every key group once.

@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster/internal/system"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/objectstore"
@@ -37,6 +36,7 @@ type Node interface {
 // Options are described in cluster.Options.
 type Options struct {
 	NodeID            base.NodeID
+	DataDir           string
 	MaxClusterVersion int
 	Objects           objectstore.Store
 	CheckInterval     time.Duration
@@ -50,6 +50,8 @@ type Manager struct {
 	opts Options
 	// coordinating holds one token.
 	coordinating chan struct{}
+	// holding orders the changes of the hold and its file.
+	holding sync.Mutex
 
 	mu struct {
 		sync.Mutex
@@ -59,30 +61,19 @@ type Manager struct {
 	}
 }
 
-// hold keeps a node's replicas as they were surveyed (RC4), until the node has seen the
-// recovery or the coordinator has evidently given up.
-type hold struct {
-	// Incarnation is the one that the recovery begins, or lower. 0 releases a hold.
-	Incarnation base.Incarnation `json:"incarnation"`
-	Muted       []base.GroupID   `json:"muted,omitempty"`
-	until       time.Time
-}
-
 type failure struct {
 	at  time.Time
 	err error
 }
 
 const (
-	// holdTime is what a coordinator has for its last survey and the commit, twice over.
-	holdTime = 4 * time.Minute
 	// reachTimeout is how long a node that is named as lost has to answer.
 	reachTimeout = 2 * time.Second
 	// buildPause lies between two attempts to build a shard.
 	buildPause = 3 * time.Second
 )
 
-// New returns a Manager. The caller runs Run, and passes other nodes' calls to Serve.
+// New returns a Manager. The caller calls LoadHold, runs Run, and passes other nodes' calls to Serve.
 func New(host Node, o Options) *Manager {
 	m := &Manager{host: host, opts: o, coordinating: make(chan struct{}, 1)}
 	m.mu.failures = map[base.GroupID]failure{}
@@ -167,36 +158,9 @@ func each[T any](nodes []base.NodeID, f func(base.NodeID) T) []T {
 	return out
 }
 
-func (m *Manager) setHold(h hold) error {
-	if h.Incarnation != 0 {
-		if err := m.host.LockVersion(meta.Version4); err != nil {
-			return err
-		}
-	}
-	h.until = time.Now().Add(holdTime)
-	m.mu.Lock()
-	before := m.mu.hold
-	m.mu.hold = h
-	m.mu.Unlock()
-	for _, shard := range before.Muted {
-		m.host.Mute(shard, false)
-	}
-	for _, shard := range h.Muted {
-		m.host.Mute(shard, true)
-	}
-	return nil
-}
-
-// Holds reports whether the node must not start, stop or delete a replica yet.
-func (m *Manager) Holds(v *meta.View) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.mu.hold.Incarnation > v.Cluster().Incarnation
-}
-
 // MayNeedFiles reports whether a recovery may build from a replica that has left the node
-// (RC5). Only the current metadata can rule that out: a node that has restarted has lost its
-// hold, and may learn of an old move or merge before it learns of the recovery.
+// (RC5). Only the current metadata can rule that out: a node that has restarted
+// may learn of an old move or merge before it learns of the recovery.
 func (m *Manager) MayNeedFiles(ctx context.Context) bool {
 	s, err := m.host.System()
 	if err != nil || s.LeaderNode() == "" {
@@ -205,18 +169,7 @@ func (m *Manager) MayNeedFiles(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, reachTimeout)
 	defer cancel()
 	v, err := s.Sync(ctx)
-	return err != nil || v.RunningRecovery() != nil || m.Holds(v)
-}
-
-// expireHold ends a hold whose time is over. The groups that a recovery replaces have been
-// stopped long before.
-func (m *Manager) expireHold() {
-	m.mu.Lock()
-	over := m.mu.hold.Incarnation != 0 && time.Now().After(m.mu.hold.until)
-	m.mu.Unlock()
-	if over {
-		_ = m.setHold(hold{}) // a release cannot fail
-	}
+	return err != nil || v.RunningRecovery() != nil || m.held().covers(v)
 }
 
 // Build runs one attempt to build a new shard, unless another has just failed. The error is

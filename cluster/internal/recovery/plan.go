@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/keelstate/keelstate/broadcast/meta"
-	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/keygroup"
 )
@@ -40,6 +39,10 @@ type Step struct {
 	Node          base.NodeID `json:"node,omitempty"`
 	Checkpoint    uint64      `json:"checkpoint,omitempty"`
 	MayLoseWrites bool        `json:"mayLoseWrites,omitempty"`
+	// Restored says that the checkpoint is the other cluster's with which this one was founded.
+	Restored bool `json:"restored,omitempty"`
+	// LastWriteMs is that of the source, or 0.
+	LastWriteMs uint64 `json:"lastWriteMs,omitempty"`
 }
 
 // facts is what a plan is made from.
@@ -47,8 +50,8 @@ type facts struct {
 	view    *meta.View
 	lost    []base.NodeID
 	surveys []*Survey
-	// checkpoint may be nil.
-	checkpoint *meta.Checkpoint
+	// checkpoint has the shards of one checkpoint, or none.
+	checkpoint []Copy
 	// takeOver says that the view is a preview of the log of surveys[0].
 	takeOver bool
 }
@@ -78,7 +81,8 @@ func decide(f facts) *decision {
 	v := f.view
 	p := &planner{facts: f, nextID: v.NextShardID(), builds: map[base.NodeID]int{}}
 	p.recovery = meta.Recovery{Lost: f.lost, LostHistory: f.takeOver, Incarnation: v.Cluster().Incarnation}
-	p.changes = f.takeOver || slices.ContainsFunc(f.lost, func(id base.NodeID) bool { return v.Node(id).State != meta.NodeRemoved })
+	p.changes = f.takeOver ||
+		slices.ContainsFunc(f.lost, func(id base.NodeID) bool { return v.Node(id).State != meta.NodeRemoved })
 	p.chooseCopies()
 	system := Step{From: FromMajority}
 	if f.takeOver {
@@ -100,16 +104,18 @@ func decide(f facts) *decision {
 // chooseCopies finds the newest copy of every key group, and numbers above all that were seen.
 func (p *planner) chooseCopies() {
 	r := &p.recovery
-	copies := p.checkpointCopies()
+	copies := slices.Clone(p.checkpoint)
 	for _, s := range p.surveys {
 		copies = append(copies, s.Copies...)
 	}
 	p.best = make([]*Copy, p.view.Cluster().KeyGroups)
 	for i := range copies {
 		c := &copies[i]
-		r.Incarnation, r.Epoch, p.nextID = max(r.Incarnation, c.Age.Incarnation), max(r.Epoch, c.Age.Epoch), max(p.nextID, c.Group+1, c.Child+1)
+		r.Incarnation, r.Epoch, p.nextID = max(r.Incarnation, c.Age.Incarnation), max(r.Epoch, c.Age.Epoch),
+			max(p.nextID, c.Group+1, c.Child+1)
 		for g := int(c.Range.Lo); g < min(int(c.Range.Hi), len(p.best)); g++ {
-			if have := p.best[g]; have == nil || cmp.Or(c.Age.compare(have.Age), p.preference(c)-p.preference(have)) > 0 {
+			if have := p.best[g]; have == nil ||
+				cmp.Or(c.Age.compare(have.Age), p.preference(c)-p.preference(have)) > 0 {
 				p.best[g] = c
 			}
 		}
@@ -137,43 +143,6 @@ func (p *planner) preference(c *Copy) int {
 	return 0
 }
 
-func (p *planner) checkpointCopies() (copies []Copy) {
-	c := p.checkpoint
-	if c == nil {
-		return nil
-	}
-	rollback := lastRollback(p.view)
-	for _, s := range p.view.CheckpointShards(c.Number) {
-		age := Age{Incarnation: c.Incarnation, Epoch: s.Epoch, Last: raftgroup.Position{Term: s.Report.Term, Index: s.Report.Index}}
-		if rollback != nil && c.Incarnation < rollback.Incarnation { // it is newer than a replica that missed the rollback
-			age = Age{Incarnation: rollback.Incarnation}
-		}
-		copies = append(copies, Copy{Source: meta.ShardSource{Checkpoint: c.Number}, Group: s.Group, Range: rangeOf(s.Lo, s.Hi), Age: age})
-	}
-	return copies
-}
-
-// lastRollback returns the newest rollback that has replaced the state, or nil.
-func lastRollback(v *meta.View) *meta.Rollback {
-	for _, op := range slices.Backward(v.Operations()) {
-		if r := v.Rollback(op.ID); r != nil && (r.Phase == meta.PhaseDone || r.Opening()) {
-			return r
-		}
-	}
-	return nil
-}
-
-// usableCheckpoints lists, newest first, those whose writes no rollback has undone.
-func usableCheckpoints(v *meta.View) (list []*meta.Checkpoint) {
-	rollback := lastRollback(v)
-	for _, c := range slices.Backward(v.Checkpoints()) {
-		if c.Phase == meta.CheckpointCompleted && (rollback == nil || c.Incarnation >= rollback.Incarnation || c.Number == rollback.Checkpoint) {
-			list = append(list, c)
-		}
-	}
-	return list
-}
-
 func rangeOf(lo, hi int) keygroup.Range {
 	return keygroup.Range{Lo: keygroup.Group(lo), Hi: keygroup.Group(hi)}
 }
@@ -190,7 +159,8 @@ func (p *planner) survivors(rec *meta.Shard) []Member {
 // that is being split or merged, so such a shard is replaced too.
 func (p *planner) keeps(rec *meta.Shard) bool {
 	for _, op := range p.view.RunningRescales() {
-		if op.Holds(rec.ID) && slices.Contains([]string{meta.PhaseSplit, meta.PhaseFreeze, meta.PhaseAbsorb, meta.PhaseThaw}, op.Phase) {
+		if op.Holds(rec.ID) &&
+			slices.Contains([]string{meta.PhaseSplit, meta.PhaseFreeze, meta.PhaseAbsorb, meta.PhaseThaw}, op.Phase) {
 			return false
 		}
 	}
@@ -215,7 +185,19 @@ func (p *planner) keep(have *meta.Shard) {
 		rec.PreferredLeader = rec.Replicas[int(rec.ID)%len(rec.Replicas)].Node
 	}
 	p.recovery.Shards = append(p.recovery.Shards, rec)
-	p.Steps = append(p.Steps, Step{Group: rec.ID, Next: rec.ID, Range: rangeOf(rec.Lo, rec.Hi), From: FromMajority, MayLoseWrites: p.halfRolledBack()})
+	p.Steps = append(p.Steps, Step{Group: rec.ID, Next: rec.ID, Range: rangeOf(rec.Lo, rec.Hi), From: FromMajority,
+		MayLoseWrites: p.halfRolledBack(),
+		LastWriteMs:   p.lastWrite(rec.Lo, rec.Hi)})
+}
+
+// lastWrite is the newest among the sources of some key groups.
+func (p *planner) lastWrite(lo, hi int) (ms uint64) {
+	for _, c := range p.best[lo:hi] {
+		if c != nil {
+			ms = max(ms, c.LastWriteMs)
+		}
+	}
+	return ms
 }
 
 func (p *planner) survives(node base.NodeID) bool {
@@ -248,8 +230,10 @@ func sourceOf(c *Copy) meta.ShardSource {
 }
 
 func (p *planner) addShard(old *meta.Shard, lo, hi int, source meta.ShardSource) {
-	step := Step{Group: old.ID, Next: p.nextID, Range: rangeOf(lo, hi), From: FromReplica, Checkpoint: source.Checkpoint,
-		MayLoseWrites: !p.isComplete(p.best[lo]) || p.halfRolledBack()}
+	step := Step{Group: old.ID, Next: p.nextID, Range: rangeOf(lo, hi), From: FromReplica,
+		Checkpoint:    source.Checkpoint,
+		MayLoseWrites: !p.isComplete(p.best[lo]) || p.halfRolledBack(), Restored: source.Restored,
+		LastWriteMs: p.lastWrite(lo, hi)}
 	if source.Node == "" {
 		if source.Node, step.From = p.builder(old), FromCheckpoint; source.Checkpoint == 0 {
 			step.From = FromNothing
@@ -259,10 +243,12 @@ func (p *planner) addShard(old *meta.Shard, lo, hi int, source meta.ShardSource)
 	if p.view.RunningRecovery() == nil || old.Source == nil || *old.Source != source || lo != old.Lo || hi != old.Hi {
 		p.changes = true
 	}
-	rec := meta.Shard{ID: p.nextID, Lo: lo, Hi: hi, Epoch: p.recovery.Epoch, PreferredLeader: source.Node, Source: &source}
+	rec := meta.Shard{ID: p.nextID, Lo: lo, Hi: hi, Epoch: p.recovery.Epoch, PreferredLeader: source.Node,
+		Source: &source}
 	add := func(node base.NodeID) {
 		rec.MaxGeneration++
-		rec.Replicas = append(rec.Replicas, meta.Replica{Node: node, Generation: rec.MaxGeneration, ReplicaID: base.MakeReplicaID(node, rec.MaxGeneration), Role: meta.RoleVoter})
+		rec.Replicas = append(rec.Replicas, meta.Replica{Node: node, Generation: rec.MaxGeneration,
+			ReplicaID: base.MakeReplicaID(node, rec.MaxGeneration), Role: meta.RoleVoter})
 	}
 	add(source.Node)
 	for _, r := range old.Replicas {
@@ -292,14 +278,16 @@ func (p *planner) builder(old *meta.Shard) base.NodeID {
 		return old.Source.Node
 	}
 	load := func(s *Survey) int { return len(s.Members) + p.builds[s.Node] }
-	return slices.MinFunc(p.surveys, func(a, b *Survey) int { return cmp.Or(load(a)-load(b), cmp.Compare(a.Node, b.Node)) }).Node
+	return slices.MinFunc(p.surveys,
+		func(a, b *Survey) int { return cmp.Or(load(a)-load(b), cmp.Compare(a.Node, b.Node)) }).Node
 }
 
 func (p *planner) addNotes() {
 	note := func(format string, args ...any) { p.Notes = append(p.Notes, fmt.Sprintf(format, args...)) }
 	v := p.view
 	if p.takeOver {
-		note("the system group has lost its majority: the newest state declarations and writes of broadcast and operator state may be lost")
+		note("the system group has lost its majority: the newest state declarations and writes of broadcast and " +
+			"operator state may be lost")
 	}
 	if v.Version() < meta.Version4 {
 		note("the cluster version rises from %d to %d; older builds no longer start", v.Version(), meta.Version4)
@@ -310,7 +298,8 @@ func (p *planner) addNotes() {
 		}
 	}
 	if p.halfRolledBack() {
-		note("only some shards may be rolled back; before you start any job, run: keelctl checkpoint rollback %d", v.RunningRollback().Checkpoint)
+		note("only some shards may be rolled back; before you start any job, run: keelctl checkpoint rollback %d",
+			v.RunningRollback().Checkpoint)
 	}
 	for _, s := range p.surveys {
 		p.Notes = append(p.Notes, s.Problems...)

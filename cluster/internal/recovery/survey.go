@@ -47,6 +47,8 @@ type Copy struct {
 	Child base.GroupID   `json:"child,omitempty"`
 	Range keygroup.Range `json:"range"`
 	Age   Age            `json:"age"`
+	// LastWriteMs is the shard's clock at its last entry. Older builds do not report it.
+	LastWriteMs uint64 `json:"lastWriteMs,omitempty"`
 }
 
 // Age orders the copies of a key group. Splits and merges raise the epoch, so two copies of

@@ -64,7 +64,9 @@ func (r *Replica) hasFilesFor(c *raftfsm.Command) bool {
 }
 
 func copyOf(source meta.ShardSource, h *raftfsm.Header, at raftgroup.Position) recovery.Copy {
-	return recovery.Copy{Source: source, Group: h.Group, Range: h.Range, Age: recovery.Age{Incarnation: h.Incarnation, Epoch: h.Epoch, Last: at}}
+	return recovery.Copy{Source: source, Group: h.Group, Range: h.Range,
+		Age:         recovery.Age{Incarnation: h.Incarnation, Epoch: h.Epoch, Last: at},
+		LastWriteMs: h.ClockMs}
 }
 
 // KeptCopies calls note for each directory that a split or merge has kept.
@@ -89,15 +91,18 @@ func (n *Manager) keptCopy(ctx context.Context, kept string) (copies []recovery.
 		if strings.HasSuffix(kept, ".tmp") || !handover.Kept(dir) {
 			return nil
 		}
-		stores := handover.Stores{Driver: n.opts.Driver, Remove: os.RemoveAll, NewDir: func() (string, error) { return private, os.RemoveAll(private) }}
+		stores := handover.Stores{Driver: n.opts.Driver, Remove: os.RemoveAll,
+			NewDir: func() (string, error) { return private, os.RemoveAll(private) }}
 		store, err := stores.Open(func(to string) error { return handover.Link(dir, to) })
 		if err != nil {
 			return err
 		}
 		header, err := raftfsm.HeaderIn(store.Store)
 		if err == nil {
-			c := copyOf(meta.ShardSource{Node: n.opts.NodeID, Kept: kept}, header, raftgroup.Position{Term: header.AppliedTerm, Index: header.AppliedIndex})
-			if child, err := strconv.ParseUint(strings.TrimSuffix(strings.TrimPrefix(kept, "groups/"), "/split"), 10, 64); err == nil {
+			c := copyOf(meta.ShardSource{Node: n.opts.NodeID, Kept: kept}, header,
+				raftgroup.Position{Term: header.AppliedTerm, Index: header.AppliedIndex})
+			if child, err := strconv.ParseUint(strings.TrimSuffix(strings.TrimPrefix(kept, "groups/"), "/split"), 10,
+				64); err == nil {
 				c.Child = base.GroupID(child)
 			}
 			copies = append(copies, c)
@@ -114,7 +119,8 @@ func (n *Manager) WithStopped(id base.GroupID, f func(*Replica) error) error {
 		return fmt.Errorf("it was deleted: %w", base.ErrDamaged)
 	}
 	rec := &meta.Shard{ID: id}
-	r := n.newReplica(rec, meta.Replica{Generation: st.Generation, ReplicaID: base.MakeReplicaID(n.opts.NodeID, st.Generation)})
+	r := n.newReplica(rec,
+		meta.Replica{Generation: st.Generation, ReplicaID: base.MakeReplicaID(n.opts.NodeID, st.Generation)})
 	if why := r.lost(id, true); why != "" {
 		return fmt.Errorf("%s: %w", why, base.ErrDamaged)
 	}
