@@ -3,7 +3,6 @@ package keel
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"sync/atomic"
 	"time"
@@ -227,61 +226,6 @@ func (p *Participant) poll(ctx context.Context, f func(context.Context, keelstat
 			return err
 		}
 	}
-}
-
-// RollBackOption changes how RollBack goes back.
-type RollBackOption func(*keelstatepb.RollBackRequest)
-
-// WithoutPositions goes back also to a checkpoint that may hold writes of a registered
-// participant and has no position of it: that one is given nothing back.
-func WithoutPositions() RollBackOption {
-	return func(r *keelstatepb.RollBackRequest) { r.Force = true }
-}
-
-// RollBack takes the whole cluster back to a completed checkpoint and returns when
-// it serves again. All sessions end, that of this client too: a later write opens
-// another. Other clients get ErrIncarnation for their next write; this one does not.
-// If the context ends before, the rollback goes on; it may be called again.
-// A checkpoint from which a registered participant could not go on is refused with
-// ErrPrecondition, by the names of both and of the newest that has its position.
-func (c *Client) RollBack(ctx context.Context, number uint64, options ...RollBackOption) error {
-	req := &keelstatepb.RollBackRequest{Number: number}
-	for _, o := range options {
-		o(req)
-	}
-	var last *keelstatepb.Rollback
-	err := c.Call(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
-		ctx, stop := context.WithCancel(ctx)
-		defer stop()
-		stream, err := keelstatepb.NewCheckpointsClient(conn).RollBack(ctx, req)
-		if err == nil {
-			last, err = stream.Recv()
-		}
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	for !last.GetEnded() {
-		if !pause(ctx, 50*time.Millisecond) {
-			return deadlineError(ctx.Err(), OutcomeUnknown)
-		}
-		err := c.Call(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
-			now, err := keelstatepb.NewCheckpointsClient(conn).GetRollback(ctx, &keelstatepb.GetRollbackRequest{Operation: last.GetOperation()})
-			if err == nil {
-				last = now
-			}
-			return err
-		})
-		if err != nil {
-			return err
-		}
-	}
-	if last.GetPhase() == "failed" {
-		return newError(ErrCheckpoint, OutcomeNotApplied, fmt.Sprintf("the rollback to checkpoint %d: %s", number, last.GetError()))
-	}
-	c.enter(c.era.Load(), last.GetIncarnation())
-	return nil
 }
 
 // Checkpoint takes a checkpoint of the whole cluster, and returns its number when it

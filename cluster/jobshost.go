@@ -20,11 +20,9 @@ type jobsHost struct{ replicaHost }
 
 func (h jobsHost) System() (jobs.System, error) { return h.n.serving() }
 
-func (h jobsHost) LedShards() (shards []jobs.Shard) {
+func (h jobsHost) Shards() (shards []jobs.Shard) {
 	for _, r := range h.n.runningReplicas() {
-		if r.InOffice() {
-			shards = append(shards, r)
-		}
+		shards = append(shards, r)
 	}
 	return shards
 }

@@ -1763,7 +1763,10 @@ type RollBackRequest struct {
 	// Go back though registered participants have no position in the checkpoint, which
 	// may hold their writes: they are given nothing back. Else that is refused as
 	// precondition_failed.
-	Force         bool `protobuf:"varint,4,opt,name=force,proto3" json:"force,omitempty"`
+	Force bool `protobuf:"varint,4,opt,name=force,proto3" json:"force,omitempty"`
+	// If not empty, it is refused as precondition_failed if it would harm a Flink job or a job
+	// with ownership outside of these keyspaces. Nodes that lack cluster version 5 ignore this.
+	OwnKeyspaces  []string `protobuf:"bytes,5,rep,name=own_keyspaces,json=ownKeyspaces,proto3" json:"own_keyspaces,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1824,6 +1827,13 @@ func (x *RollBackRequest) GetForce() bool {
 		return x.Force
 	}
 	return false
+}
+
+func (x *RollBackRequest) GetOwnKeyspaces() []string {
+	if x != nil {
+		return x.OwnKeyspaces
+	}
+	return nil
 }
 
 // LackedPosition is a participant without a position in a checkpoint that may hold
@@ -2343,13 +2353,14 @@ const file_keelstate_v1_checkpoint_proto_rawDesc = "" +
 	"\x17DeleteCheckpointRequest\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x1c\n" +
 	"\tsavepoint\x18\x02 \x01(\bR\tsavepoint\"\x1a\n" +
-	"\x18DeleteCheckpointResponse\"w\n" +
+	"\x18DeleteCheckpointResponse\"\x9c\x01\n" +
 	"\x0fRollBackRequest\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x17\n" +
 	"\adry_run\x18\x02 \x01(\bR\x06dryRun\x12\x1d\n" +
 	"\n" +
 	"timeout_ms\x18\x03 \x01(\x04R\ttimeoutMs\x12\x14\n" +
-	"\x05force\x18\x04 \x01(\bR\x05force\"`\n" +
+	"\x05force\x18\x04 \x01(\bR\x05force\x12#\n" +
+	"\rown_keyspaces\x18\x05 \x03(\tR\fownKeyspaces\"`\n" +
 	"\x0eLackedPosition\x12 \n" +
 	"\vparticipant\x18\x01 \x01(\tR\vparticipant\x12\x14\n" +
 	"\x05alive\x18\x02 \x01(\bR\x05alive\x12\x16\n" +

@@ -22,8 +22,10 @@ const (
 )
 
 type ListJobsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"` // empty for all
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Keyspace string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"` // empty for all
+	// Ask any replica, however far behind it is. This works in a cluster that has lost its majority.
+	WithoutQuorum bool `protobuf:"varint,2,opt,name=without_quorum,json=withoutQuorum,proto3" json:"without_quorum,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -63,6 +65,13 @@ func (x *ListJobsRequest) GetKeyspace() string {
 		return x.Keyspace
 	}
 	return ""
+}
+
+func (x *ListJobsRequest) GetWithoutQuorum() bool {
+	if x != nil {
+		return x.WithoutQuorum
+	}
+	return false
 }
 
 type ListJobsResponse struct {
@@ -126,7 +135,7 @@ type JobInfo struct {
 	Name          string                 `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`
 	Running       bool                   `protobuf:"varint,5,opt,name=running,proto3" json:"running,omitempty"`
 	StoredBytes   uint64                 `protobuf:"varint,6,opt,name=stored_bytes,json=storedBytes,proto3" json:"stored_bytes,omitempty"`                // an estimate for one replica; with ownership, of the whole keyspace
-	RowsPerSecond *float64               `protobuf:"fixed64,7,opt,name=rows_per_second,json=rowsPerSecond,proto3,oneof" json:"rows_per_second,omitempty"` // Flink jobs, once it was measured
+	RowsPerSecond *float64               `protobuf:"fixed64,7,opt,name=rows_per_second,json=rowsPerSecond,proto3,oneof" json:"rows_per_second,omitempty"` // of a running job, once it was measured
 	ProgressMs    uint64                 `protobuf:"varint,8,opt,name=progress_ms,json=progressMs,proto3" json:"progress_ms,omitempty"`                   // the last completed checkpoint, or the last commit of a position
 	ResumePoints  []*ResumePoint         `protobuf:"bytes,9,rep,name=resume_points,json=resumePoints,proto3" json:"resume_points,omitempty"`              // newest first
 	// The newest cluster checkpoint with a resume point, which is from backup_point_ms or later.
@@ -136,8 +145,12 @@ type JobInfo struct {
 	UnreferencedMarks uint32   `protobuf:"varint,13,opt,name=unreferenced_marks,json=unreferencedMarks,proto3" json:"unreferenced_marks,omitempty"`
 	OverdueTimerMs    uint64   `protobuf:"varint,14,opt,name=overdue_timer_ms,json=overdueTimerMs,proto3" json:"overdue_timer_ms,omitempty"` // with ownership: how late the keyspace's earliest timer is
 	Alerts            []string `protobuf:"bytes,15,rep,name=alerts,proto3" json:"alerts,omitempty"`                                          // stalled, no-resume-point or marks-pile-up
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Writes of the last minute that a rate has delayed, and that a cap or a full disk has refused.
+	// Flink jobs that share a state share these numbers.
+	Throttled     uint64 `protobuf:"varint,16,opt,name=throttled,proto3" json:"throttled,omitempty"`
+	Refused       uint64 `protobuf:"varint,17,opt,name=refused,proto3" json:"refused,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JobInfo) Reset() {
@@ -273,6 +286,20 @@ func (x *JobInfo) GetAlerts() []string {
 		return x.Alerts
 	}
 	return nil
+}
+
+func (x *JobInfo) GetThrottled() uint64 {
+	if x != nil {
+		return x.Throttled
+	}
+	return 0
+}
+
+func (x *JobInfo) GetRefused() uint64 {
+	if x != nil {
+		return x.Refused
+	}
+	return 0
 }
 
 type ResumePoint struct {
@@ -475,12 +502,13 @@ var File_keelstate_v1_jobcontrol_proto protoreflect.FileDescriptor
 
 const file_keelstate_v1_jobcontrol_proto_rawDesc = "" +
 	"\n" +
-	"\x1dkeelstate/v1/jobcontrol.proto\x12\fkeelstate.v1\"-\n" +
+	"\x1dkeelstate/v1/jobcontrol.proto\x12\fkeelstate.v1\"T\n" +
 	"\x0fListJobsRequest\x12\x1a\n" +
-	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\"W\n" +
+	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12%\n" +
+	"\x0ewithout_quorum\x18\x02 \x01(\bR\rwithoutQuorum\"W\n" +
 	"\x10ListJobsResponse\x12)\n" +
 	"\x04jobs\x18\x01 \x03(\v2\x15.keelstate.v1.JobInfoR\x04jobs\x12\x18\n" +
-	"\apartial\x18\x02 \x01(\bR\apartial\"\x85\x04\n" +
+	"\apartial\x18\x02 \x01(\bR\apartial\"\xbd\x04\n" +
 	"\aJobInfo\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x0e\n" +
@@ -498,7 +526,9 @@ const file_keelstate_v1_jobcontrol_proto_rawDesc = "" +
 	"\x05marks\x18\f \x01(\rR\x05marks\x12-\n" +
 	"\x12unreferenced_marks\x18\r \x01(\rR\x11unreferencedMarks\x12(\n" +
 	"\x10overdue_timer_ms\x18\x0e \x01(\x04R\x0eoverdueTimerMs\x12\x16\n" +
-	"\x06alerts\x18\x0f \x03(\tR\x06alertsB\x12\n" +
+	"\x06alerts\x18\x0f \x03(\tR\x06alerts\x12\x1c\n" +
+	"\tthrottled\x18\x10 \x01(\x04R\tthrottled\x12\x18\n" +
+	"\arefused\x18\x11 \x01(\x04R\arefusedB\x12\n" +
 	"\x10_rows_per_second\"\xaf\x01\n" +
 	"\vResumePoint\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +

@@ -2354,7 +2354,8 @@ type ScanRequest struct {
 	// With filter_key: show what a write would find. That has no expired values, and
 	// refreshes no TTL.
 	Peek bool `protobuf:"varint,18,opt,name=peek,proto3" json:"peek,omitempty"`
-	// List the branches and marks of a branched state, which has no other scan.
+	// List the branches and marks of a branched state, which has no other scan. Nodes that support
+	// cluster version 5 allow filter_namespace with it.
 	Holders bool `protobuf:"varint,19,opt,name=holders,proto3" json:"holders,omitempty"`
 	// With filter_key, as in QUERY_KIND_RANGE. A node that does not support cluster version 4
 	// ignores these three.

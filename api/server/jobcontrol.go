@@ -23,7 +23,11 @@ type jobService struct {
 func (v *jobService) ListJobs(
 	ctx context.Context, r *keelstatepb.ListJobsRequest,
 ) (*keelstatepb.ListJobsResponse, error) {
-	list, err := v.jobs.List(ctx)
+	listJobs := v.jobs.List
+	if r.GetWithoutQuorum() {
+		listJobs = v.jobs.ListWithoutQuorum
+	}
+	list, err := listJobs(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -49,7 +53,7 @@ func jobInfo(j *jobs.Job) *keelstatepb.JobInfo {
 	out := &keelstatepb.JobInfo{Keyspace: j.Keyspace, State: j.State, Id: j.ID, Name: j.Name, Running: j.Running,
 		StoredBytes: j.StoredBytes, RowsPerSecond: j.RowsPerSecond, ProgressMs: j.ProgressMs, Backup: j.Backup,
 		BackupPointMs: j.BackupPointMs, Marks: uint32(j.Marks), UnreferencedMarks: uint32(j.UnreferencedMarks),
-		OverdueTimerMs: j.OverdueTimerMs}
+		OverdueTimerMs: j.OverdueTimerMs, Throttled: j.Throttled, Refused: j.Refused}
 	for _, p := range j.Points {
 		out.ResumePoints = append(out.ResumePoints, &keelstatepb.ResumePoint{Id: p.ID, Path: p.Path,
 			Checkpoint: p.Checkpoint, StoredMs: p.StoredMs, Problem: p.Problem, MetadataBytes: uint64(p.MetadataBytes)})

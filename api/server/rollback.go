@@ -23,6 +23,11 @@ func (v *checkpointService) RollBack(r *keelstatepb.RollBackRequest, stream grpc
 	}
 	ctx, cancel := v.s.drainContext(stream.Context())
 	defer cancel()
+	if own := r.GetOwnKeyspaces(); len(own) > 0 && v.s.jobs != nil {
+		if err := v.s.jobs.GuardRollback(ctx, r.GetNumber(), own); err != nil {
+			return err
+		}
+	}
 	if r.GetDryRun() {
 		plan, err := v.s.backend.PlanRollback(ctx, r.GetNumber())
 		if err != nil {

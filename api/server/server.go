@@ -20,6 +20,7 @@ import (
 	"github.com/keelstate/keelstate/api/keelstatepb"
 	"github.com/keelstate/keelstate/engine/state"
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/jobs"
 	"github.com/keelstate/keelstate/internal/net/audit"
 	"github.com/keelstate/keelstate/internal/net/certs"
 	"github.com/keelstate/keelstate/internal/net/connlimit"
@@ -121,6 +122,8 @@ type Server struct {
 	calls   atomic.Int64 // of MaxCalls
 	// quotas is nil if the backend has none.
 	quotas *quotas.Manager
+	// jobs is nil if the backend shows none.
+	jobs *jobs.Manager
 
 	answers     budget       // of ReadBytes
 	writes      budget       // of WriteBytes
@@ -191,7 +194,8 @@ func New(b Backend, o Options) (*Server, error) {
 		keelstatepb.RegisterTuningServer(s.grpc, &tuningService{backend: t})
 	}
 	if j, ok := b.(jobBackend); ok {
-		keelstatepb.RegisterJobControlServer(s.grpc, &jobService{jobs: j.Jobs()})
+		s.jobs = j.Jobs()
+		keelstatepb.RegisterJobControlServer(s.grpc, &jobService{jobs: s.jobs})
 	}
 	if q, ok := b.(quotaBackend); ok {
 		s.quotas = q.Quotas()

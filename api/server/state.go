@@ -67,6 +67,7 @@ func (s *Server) submit(ctx context.Context, method string, route cluster.Route,
 		if err := s.authorizeWrite(ctx, route, req); err != nil {
 			return err
 		}
+		finish = s.jobs.Observe(route.Group, req, finish)
 		settled, err := s.quotas.Admit(route.Group, req, finish)
 		if err != nil {
 			return err
@@ -326,7 +327,7 @@ func scanRequest(r *keelstatepb.ScanRequest, quota *quota) (*cluster.ScanRequest
 	limit := quota.page(clampInt(r.GetPageItems()))
 	if r.GetFilterKey() {
 		if r.GetHolders() {
-			return nil, base.Invalid("holders", "a scan of branches and marks has no filter")
+			return nil, base.Invalid("holders", "a scan of branches and marks has no filter but the namespace")
 		}
 		if !r.GetFilterNamespace() {
 			return nil, &base.Error{Cause: base.ErrUnsupported, Field: "filter_namespace", Ordinal: -1,

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keelstate/keelstate/api/keelstatepb"
 	keel "github.com/keelstate/keelstate/client"
 )
 
@@ -40,7 +41,8 @@ To get the data back, restore an earlier checkpoint into a new cluster.`,
 				return err
 			}
 			noQuorum := a.warnOfOutage(cmd.Context())
-			harmed := a.warnOfJobs(cmd.Context(), plan.decl.Keyspace, harmOfDrop(plan.decl))
+			harmed := a.warnOfJobs(cmd.Context(), &keelstatepb.ListJobsRequest{Keyspace: plan.decl.Keyspace},
+				harmOfDrop(plan.decl))
 			if dry {
 				return a.printOne("DropPlan", append(plan.record(), noQuorum, harmed))
 			}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"slices"
 
 	"github.com/keelstate/keelstate/api/keelstatepb"
 	keel "github.com/keelstate/keelstate/client"
@@ -13,10 +14,12 @@ const namedInPlans = 10
 
 // warnOfJobs names the jobs that an operation harms, and returns the field of its plan. harm says what
 // becomes of a job, or "" if nothing does. The field is null if the jobs cannot be listed.
-func (a *app) warnOfJobs(ctx context.Context, keyspace string, harm func(*keelstatepb.JobInfo) string) field {
+func (a *app) warnOfJobs(
+	ctx context.Context, of *keelstatepb.ListJobsRequest, harm func(*keelstatepb.JobInfo) string,
+) field {
 	ctx, cancel := context.WithTimeout(ctx, statusWait+a.asideFor())
 	defer cancel()
-	reply, err := a.listJobs(ctx, keyspace)
+	reply, err := a.listJobs(ctx, of)
 	if err != nil || reply.GetPartial() {
 		a.prose("warning: not all jobs that this harms are known; see keelctl job list")
 	}
@@ -68,4 +71,23 @@ func harmOfRollback(j *keelstatepb.JobInfo) string {
 		return "fails, and can continue only from a resume point that the checkpoint has"
 	}
 	return "loses its checkpoints and resume points that are newer than the checkpoint"
+}
+
+func harmOfRecovery(plan *keelstatepb.RecoveryPlan) func(*keelstatepb.JobInfo) string {
+	loses := slices.ContainsFunc(plan.GetSteps(), func(s *keelstatepb.RecoveryStep) bool {
+		return s.GetShard() != 0 && s.GetMayLoseWrites()
+	})
+	return func(j *keelstatepb.JobInfo) string {
+		switch flink := j.GetId() != ""; {
+		case flink && loses:
+			return "may lose its newest checkpoints, and then continues from a resume point"
+		case flink && j.GetRunning():
+			return "restarts from its last checkpoint"
+		case !flink && loses:
+			return "may go back with its positions, and its workers must acquire their key groups again"
+		case !flink && j.GetRunning():
+			return "loses no write, but its workers must acquire their key groups again"
+		}
+		return ""
+	}
 }

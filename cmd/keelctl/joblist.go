@@ -18,8 +18,9 @@ import (
 )
 
 const (
-	jobColumns = "keyspace name id type running storedBytes rowsPerSecond progressAge resumePointAge backupPointAge " +
-		"unreferencedMarks overdueTimerMs alerts state marks backup progressMs resumePointMs backupPointMs"
+	jobColumns = "keyspace name id type running storedBytes rowsPerSecond throttled refused progressAge " +
+		"resumePointAge backupPointAge unreferencedMarks overdueTimerMs alerts state marks backup progressMs " +
+		"resumePointMs backupPointMs"
 	pointColumns = "keyspace name id age checkpoint path state point whole problem storedMs metadataBytes"
 )
 
@@ -45,7 +46,7 @@ func (a *app) findJobs(cmd *cobra.Command, f *jobFilter, args []string) (*keelst
 		return nil, err
 	}
 	f.job = strings.Join(args, "")
-	reply, err := a.listJobs(cmd.Context(), f.keyspace)
+	reply, err := a.listJobs(cmd.Context(), &keelstatepb.ListJobsRequest{Keyspace: f.keyspace})
 	if err != nil || f.job == "" {
 		return reply, err
 	}
@@ -64,10 +65,11 @@ func (a *app) findJobs(cmd *cobra.Command, f *jobFilter, args []string) (*keelst
 		fmt.Sprintf("no job has the id or the name %q; see keelctl job list", f.job))
 }
 
-func (a *app) listJobs(ctx context.Context, keyspace string) (reply *keelstatepb.ListJobsResponse, err error) {
+func (a *app) listJobs(
+	ctx context.Context, of *keelstatepb.ListJobsRequest,
+) (reply *keelstatepb.ListJobsResponse, err error) {
 	err = a.callNewService(ctx, true, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
-		reply,
-			err = keelstatepb.NewJobControlClient(conn).ListJobs(ctx, &keelstatepb.ListJobsRequest{Keyspace: keyspace})
+		reply, err = keelstatepb.NewJobControlClient(conn).ListJobs(ctx, of)
 		return err
 	})
 	return reply, err
@@ -79,7 +81,8 @@ func (a *app) jobList() *cobra.Command {
 		Use: "list [JOB]", Short: "List Flink jobs and jobs with ownership", Args: cobra.MaximumNArgs(1),
 		Long: `list shows the jobs that run or have left state behind, or those with one id or name. Sizes are
 estimates for one replica. Progress is a Flink job's last completed checkpoint, or the last
-commit of a job with ownership. Ages are by this computer's clock.`,
+commit of a job with ownership. throttled and refused count the last minute's writes that met a
+quota or a full disk. Ages are by this computer's clock.`,
 		Example:           "  keelctl job list\n  keelctl job list billing --keyspace shop -o json",
 		ValidArgsFunction: a.completeFlinkJobs,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -87,7 +90,7 @@ commit of a job with ownership. Ages are by this computer's clock.`,
 			if err != nil {
 				return err
 			}
-			out, now := a.list("Job", strings.Fields(jobColumns)[:13]...), time.Now()
+			out, now := a.list("Job", strings.Fields(jobColumns)[:15]...), time.Now()
 			for _, j := range reply.GetJobs() {
 				if err := out.Add(jobRecord(j, now)); err != nil {
 					return err
@@ -138,6 +141,7 @@ func jobRecord(j *keelstatepb.JobInfo, now time.Time) record {
 	return record{{Name: "keyspace", Value: j.GetKeyspace()}, {Name: "name", Value: j.GetName()},
 		{Name: "id", Value: orNull(j.GetId())}, {Name: "type", Value: typ}, {Name: "running", Value: j.GetRunning()},
 		{Name: "storedBytes", Value: j.GetStoredBytes()}, {Name: "rowsPerSecond", Value: rate},
+		{Name: "throttled", Value: j.GetThrottled()}, {Name: "refused", Value: j.GetRefused()},
 		{Name: "progressAge", Value: ageOrNull(j.GetProgressMs(), now)},
 		{Name: "resumePointAge", Value: ageOrNull(pointMs, now)},
 		{Name: "backupPointAge", Value: ageOrNull(j.GetBackupPointMs(), now)},
@@ -250,7 +254,7 @@ func (a *app) completeFlinkJobs(cmd *cobra.Command, args []string, typed string)
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
 	return a.fromCluster(cmd, typed, func(ctx context.Context) (out []string, err error) {
-		reply, err := a.listJobs(ctx, "")
+		reply, err := a.listJobs(ctx, &keelstatepb.ListJobsRequest{})
 		for _, j := range reply.GetJobs() {
 			if j.GetId() != "" {
 				out = append(out, described(j.GetId(), "%.80s", cliout.Escape(j.GetName())))

@@ -2,7 +2,9 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -158,6 +160,63 @@ func TestAnIncompletePointNamesTheCheckpointThatHasOne(t *testing.T) {
 	a.says(exitDone, "", "shard split 1 --yes")
 	cl.Stop(0)
 	a.prints("job resume-points", "point whole", "p1-1 true")
+}
+
+func TestRecoveryPlanNamesJobsWithoutAQuorum(t *testing.T) {
+	cl := cluster.New(t, cluster.Options{Shards: 3})
+	j := startFlinkJob(t, cl.Client(), "billing", 1, 1).point(1)
+	a := jobsAt{t, cl.Endpoints()[0]}
+	a.says(exitDone, "", "checkpoint create")
+	cl.Stop(1)
+	cl.Stop(2)
+	out := a.says(exitDone, j.id+" in flink/jobs) may lose its newest checkpoints",
+		"cluster recover --lost n2,n3 --dry-run")
+	if !regexp.MustCompile(`20\d\d-\d\d-\d\dT`).MatchString(out) || strings.Contains(out, "not all jobs") {
+		t.Errorf("the plan lacks times or jobs: %s", out)
+	}
+}
+
+func TestGuardedRollbackSparesTheJobsOfOtherKeyspaces(t *testing.T) {
+	cl := cluster.New(t, cluster.Options{Shards: 3})
+	c := cl.Client()
+	j := startFlinkJob(t, c, "billing", 1, 1)
+	rollBack := func(own string, refused bool) {
+		t.Helper()
+		err := c.RollBack(t.Context(), 1, keel.SparingOtherJobs(own))
+		if refused != errors.Is(err, keel.ErrPrecondition) || refused && !strings.Contains(err.Error(), j.id) ||
+			!refused && err != nil {
+			t.Fatalf("sparing all but %s: %v", own, err)
+		}
+	}
+	if _, err := c.Checkpoint(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	rollBack("flights", true)
+	j.checkpoint(1).stop()
+	rollBack("flights", true) // its checkpoint would be lost
+	rollBack("flink", false)
+	rollBack("flights", false) // nothing is left of it
+}
+
+func TestJobListShowsRatesThrottlingAndRefusals(t *testing.T) {
+	b := newBilling(t, 1)
+	a, o := jobsAt{t, b.endpoint}, b.acquire(keel.KeyGroups{Hi: 128}, "w")
+	calm := startFlinkJob(t, b.client, "calm", 1, 1)
+	b.do("quota set k --mutations-per-second 100")
+	b.consume(o, 150)
+	b.consume(o, 160)
+	b.do("quota set flink --stored-bytes 1B")
+	for deadline := time.Now().Add(time.Minute); ; {
+		_, err := b.client.Batch().Add(calm.partition(0).WriteOp(int32(0), calm.id, keel.Row{Value: []byte("v")})).
+			Commit(t.Context())
+		b.consume(o, 160+uint64(time.Minute-time.Until(deadline))/uint64(5*time.Millisecond))
+		got := strings.Join(a.rows("job list", "name throttled refused rowsPerSecond"), "; ")
+		if regexp.MustCompile(`^calm 0 [1-9].*; billing [1-9]\d* 0 [1-9]`).MatchString(got) {
+			return
+		} else if time.Now().After(deadline) {
+			t.Fatal(got, err)
+		}
+	}
 }
 
 func TestStatusWarnsOfMarksThatPileUp(t *testing.T) {

@@ -23,7 +23,7 @@ func (a *app) withWholePoints(ctx context.Context, q *markQuery, marks []*mark) 
 	if !slices.ContainsFunc(marks, func(m *mark) bool { _, is := pointOf(m); return is }) {
 		return marks, nil
 	}
-	reply, err := a.listJobs(ctx, q.keyspace)
+	reply, err := a.listJobs(ctx, &keelstatepb.ListJobsRequest{Keyspace: q.keyspace})
 	if err != nil {
 		return nil, err
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
@@ -15,7 +16,7 @@ import (
 	"github.com/keelstate/keelstate/cmd/internal/cliout"
 )
 
-const recoverColumns = "id phase error incarnation notes groups"
+const recoverColumns = "id phase error incarnation notes groups harmedJobs"
 
 func (a *app) clusterRecover() *cobra.Command {
 	var f rescaleFlags
@@ -24,7 +25,8 @@ func (a *app) clusterRecover() *cobra.Command {
 		Use: "recover --lost ID,...", Short: "Continue without nodes that are lost for good, even a majority",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return fmt.Errorf("give the lost nodes to --lost, separated by commas: --lost %s", strings.Join(slices.Concat(req.Lost, args), ","))
+				return fmt.Errorf("give the lost nodes to --lost, separated by commas: --lost %s",
+					strings.Join(slices.Concat(req.Lost, args), ","))
 			}
 			return nil
 		},
@@ -47,7 +49,8 @@ command does not stop the recovery, and repeating it is safe.`,
 		},
 	}
 	c.Flags().StringSliceVar(&req.Lost, "lost", nil, "the nodes that are lost for good")
-	c.Flags().BoolVar(&req.AllowEmpty, "allow-empty", false, "let key groups that no replica or checkpoint has continue without data")
+	c.Flags().BoolVar(&req.AllowEmpty, "allow-empty", false,
+		"let key groups that no replica or checkpoint has continue without data")
 	f.register(c)
 	return c
 }
@@ -56,21 +59,27 @@ func (a *app) recoverCluster(cmd *cobra.Command, req *keelstatepb.RecoverCluster
 	var plan *keelstatepb.RecoveryPlan
 	send := func(dryRun bool) error {
 		req.DryRun = dryRun
-		return a.callNewService(cmd.Context(), dryRun, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
-			plan, err = keelstatepb.NewRecoveryClient(conn).RecoverCluster(ctx, req)
-			return err
-		})
+		return a.callNewService(cmd.Context(), dryRun,
+			func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
+				plan, err = keelstatepb.NewRecoveryClient(conn).RecoverCluster(ctx, req)
+				return err
+			})
 	}
 	if err := send(true); err != nil {
 		return err
 	}
-	if len(plan.GetSteps()) > 0 && !slices.ContainsFunc(plan.GetSteps(), func(s *keelstatepb.RecoveryStep) bool { return s.GetSource() != "majority" }) {
-		a.prose("note: every group has a majority; keelctl node replace or node remove then deals with a lost node without a new incarnation, so jobs keep running")
+	if len(plan.GetSteps()) > 0 && !slices.ContainsFunc(plan.GetSteps(),
+		func(s *keelstatepb.RecoveryStep) bool { return s.GetSource() != "majority" }) {
+		a.prose("note: every group has a majority; keelctl node replace or node remove then deals with a lost node " +
+			"without a new incarnation, so jobs keep running")
 	}
+	harmed := a.warnOfJobs(cmd.Context(), &keelstatepb.ListJobsRequest{WithoutQuorum: true}, harmOfRecovery(plan))
 	if f.dryRun {
-		return a.printOne("RecoveryPlan", recoveryRecord(plan, &keelstatepb.Operation{Phase: "planned"}))
+		return a.printOne("RecoveryPlan",
+			append(recoveryRecord(plan, &keelstatepb.Operation{Phase: "planned"}), harmed))
 	}
-	what := fmt.Sprintf("removing %s for good, which may lose acknowledged writes (%s),", strings.Join(req.Lost, ", "), atRisk(plan))
+	what := fmt.Sprintf("removing %s for good, which may lose acknowledged writes (%s),",
+		strings.Join(req.Lost, ", "), atRisk(plan))
 	if err := a.confirm(f.yes, what, "recover"); err != nil {
 		return err
 	}
@@ -87,13 +96,14 @@ func (a *app) recoverCluster(cmd *cobra.Command, req *keelstatepb.RecoverCluster
 			return err
 		}
 	}
-	switch err := a.printDone("Recovery", recoveryRecord(plan, op)); {
+	switch err := a.printDone("Recovery", append(recoveryRecord(plan, op), harmed)); {
 	case err != nil || f.noWait:
 		return err
 	case op.GetPhase() == phaseFailed:
 		return &unhealthy{progress(op)}
 	case op.GetDone() && plan.GetOperation() != 0:
-		a.prose("the cluster serves without the lost nodes; to replace them, start empty nodes, then run: keelctl node add ID=RAFT-ADDR, and: keelctl cluster rebalance")
+		a.prose("the cluster serves without the lost nodes; to replace them, start empty nodes, then run: keelctl " +
+			"node add ID=RAFT-ADDR, and: keelctl cluster rebalance")
 	}
 	return stillRunning(op)
 }
@@ -115,14 +125,24 @@ func recoveryRecord(plan *keelstatepb.RecoveryPlan, op *keelstatepb.Operation) r
 	for _, s := range plan.GetSteps() {
 		var group, next, lo, hi, checkpoint any = "system", nil, nil, nil, nil
 		if s.GetShard() != 0 {
-			group, next, lo, hi = strconv.FormatUint(s.GetShard(), 10), s.GetNextShard(), s.GetRange().GetLo(), s.GetRange().GetHi()
+			group, next, lo, hi = strconv.FormatUint(s.GetShard(), 10), s.GetNextShard(), s.GetRange().GetLo(),
+				s.GetRange().GetHi()
 		}
 		if s.GetCheckpoint() != 0 {
 			checkpoint = s.GetCheckpoint()
 		}
-		groups = append(groups, record{{Name: "group", Value: group}, {Name: "lo", Value: lo}, {Name: "hi", Value: hi}, {Name: "source", Value: s.GetSource()},
-			{Name: "node", Value: s.GetNode()}, {Name: "checkpoint", Value: checkpoint}, {Name: "mayLoseWrites", Value: s.GetMayLoseWrites()}, {Name: "shard", Value: next}})
+		var lastWrite any
+		if ms := s.GetLastWriteMs(); ms != 0 {
+			lastWrite = time.UnixMilli(int64(ms)).UTC().Format(time.RFC3339)
+		}
+		groups = append(groups, record{{Name: "group", Value: group}, {Name: "lo", Value: lo},
+			{Name: "hi", Value: hi}, {Name: "source", Value: s.GetSource()},
+			{Name: "node", Value: s.GetNode()}, {Name: "checkpoint", Value: checkpoint},
+			{Name: "mayLoseWrites", Value: s.GetMayLoseWrites()}, {Name: "shard", Value: next},
+			{Name: "lastWrite", Value: lastWrite}, {Name: "restored", Value: s.GetRestored()}})
 	}
-	return record{{Name: "id", Value: op.GetId()}, {Name: "phase", Value: op.GetPhase()}, {Name: "error", Value: op.GetError()},
-		{Name: "incarnation", Value: plan.GetIncarnation()}, {Name: "notes", Value: cliout.Phrases(plan.GetNotes())}, {Name: "groups", Value: groups}}
+	return record{{Name: "id", Value: op.GetId()}, {Name: "phase", Value: op.GetPhase()},
+		{Name: "error", Value: op.GetError()},
+		{Name: "incarnation", Value: plan.GetIncarnation()}, {Name: "notes", Value: cliout.Phrases(plan.GetNotes())},
+		{Name: "groups", Value: groups}}
 }

@@ -60,7 +60,7 @@ that is still running, but starts a new one once that has finished.`,
 				return a.planRollback(cmd.Context(), req)
 			}
 			if !f.yes {
-				a.warnOfJobs(cmd.Context(), "", harmOfRollback)
+				a.warnOfJobs(cmd.Context(), &keelstatepb.ListJobsRequest{}, harmOfRollback)
 			}
 			if err := a.confirm(f.yes, fmt.Sprintf("rolling the cluster back to checkpoint %d", number), args[0]); err != nil {
 				return err
@@ -115,7 +115,7 @@ func (a *app) planRollback(ctx context.Context, req *keelstatepb.RollBackRequest
 	return a.printOne("RollbackPlan", append(rollbackRecord(plan), record{
 		{Name: "keyspaces", Value: append([]string{}, plan.GetKeyspaces()...)},
 		{Name: "nonKeyedStates", Value: append([]string{}, plan.GetNonKeyedStates()...)},
-		a.warnOfOutage(whole), a.warnOfJobs(whole, "", harmOfRollback)}...))
+		a.warnOfOutage(whole), a.warnOfJobs(whole, &keelstatepb.ListJobsRequest{}, harmOfRollback)}...))
 }
 
 func (a *app) abortRollback(ctx context.Context) error {

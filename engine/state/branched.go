@@ -40,7 +40,8 @@ func validateBranchedDeclaration(d *Declaration) error {
 	case d.ValueType != keygroup.Bytes:
 		return base.Invalid("value_type", "a branched state holds bytes")
 	case d.TTL != (TTL{}):
-		return base.Invalid("ttl_ms", "a branched state has no TTL, because it would change marks; delete expired keys on the branch")
+		return base.Invalid("ttl_ms",
+			"a branched state has no TTL, because it would change marks; delete expired keys on the branch")
 	case d.Schema != "":
 		return base.Invalid("schema", "a branched state has no schema")
 	}
@@ -48,7 +49,8 @@ func validateBranchedDeclaration(d *Declaration) error {
 }
 
 func notForBranched(field string) error {
-	return refuse(fmt.Errorf("%w: the state is branched", base.ErrWrongKind), field, "read it through a branch or a mark; keelctl mark list shows them")
+	return refuse(fmt.Errorf("%w: the state is branched", base.ErrWrongKind), field,
+		"read it through a branch or a mark; keelctl mark list shows them")
 }
 
 func validateBranchCall(m *Mutation) error {
@@ -59,7 +61,8 @@ func validateBranchCall(m *Mutation) error {
 	case call.Action != branch.Write && len(m.Entries) > 0:
 		return base.Invalid("entries", "only a write to a branch has entries")
 	}
-	return validateEntries(&Declaration{UserKeyType: keygroup.Bytes, ValueType: keygroup.Bytes}, &Mutation{Op: OpMapPut, Entries: m.Entries})
+	return validateEntries(&Declaration{UserKeyType: keygroup.Bytes, ValueType: keygroup.Bytes},
+		&Mutation{Op: OpMapPut, Entries: m.Entries})
 }
 
 func (l Layout) applyBranchCall(tx *engine.Txn, cell []byte, m *Mutation, st Stamp) error {
@@ -129,7 +132,8 @@ func (l Layout) readBranched(r engine.Reader, q *Query, cell []byte) (a Answer, 
 		if !page.take(len(row.Key) + len(row.Value)) {
 			return false
 		}
-		a.Entries, a.Found = append(a.Entries, Entry{UserKey: row.Key, Value: row.Value, Null: row.Absent}), a.Found || !row.Absent
+		a.Entries, a.Found = append(a.Entries, Entry{UserKey: row.Key, Value: row.Value, Null: row.Absent}), a.Found ||
+			!row.Absent
 		return true
 	}
 	if q.Kind == QueryBranchRange {
@@ -148,7 +152,8 @@ func (l Layout) readBranched(r engine.Reader, q *Query, cell []byte) (a Answer, 
 
 // WalkBranched calls visit for the branches, marks and trees of a branched state in a range of
 // key groups, in order, until it returns false.
-func (l Layout) WalkBranched(r engine.Reader, id engine.FamilyID, groups keygroup.Range, visit func(branch.Record) bool) error {
+func (l Layout) WalkBranched(r engine.Reader, id engine.FamilyID, groups keygroup.Range,
+	visit func(branch.Record) bool) error {
 	return l.branchSpace(id, groups).Walk(r, visit)
 }
 
@@ -176,11 +181,12 @@ func (l Layout) BranchMutation(p branch.Partition, call branch.Call) (Mutation, 
 func (l Layout) scanHolders(r engine.Reader, d *Declaration, q *ScanQuery) (items []ScanItem, next []byte, err error) {
 	switch {
 	case d.Kind != KindBranched:
-		return nil, nil, refuse(fmt.Errorf("%w: a state of kind %s has no marks", base.ErrWrongKind, d.Kind), "holders", "name a branched state")
+		return nil, nil, refuse(fmt.Errorf("%w: a state of kind %s has no marks", base.ErrWrongKind, d.Kind),
+			"holders", "name a branched state")
 	case !q.Holders:
 		return nil, nil, notForBranched("state")
-	case q.Filter || q.KeysOnly:
-		return nil, nil, base.Invalid("holders", "a scan of branches and marks has no filter")
+	case q.KeysOnly:
+		return nil, nil, base.Invalid("holders", "a scan of branches and marks has no filter but the namespace")
 	}
 	space := l.branchSpace(d.ID, q.Range)
 	if len(q.Cursor) > 0 {
@@ -200,14 +206,18 @@ func (l Layout) scanHolders(r engine.Reader, d *Declaration, q *ScanQuery) (item
 		if rec.Holder == nil {
 			return true
 		}
+		var k ParsedKey
+		if k, failed = l.ParsePartition(rec.Partition); failed != nil || q.Filter &&
+			!k.Namespace.equal(q.Namespace) {
+			return failed == nil
+		}
 		if !page.take(len(rec.Key) + len(rec.Holder.Label)) {
 			next = append([]byte{cursorVersion, cursorHolders}, last...)
 			return false
 		}
-		var k ParsedKey
-		k, failed = l.ParsePartition(rec.Partition)
-		items, last = append(items, ScanItem{Group: k.Group, Key: k.Key, Namespace: k.Namespace, Holder: rec.Holder}), append(last[:0], rec.Key...)
-		return failed == nil
+		items, last = append(items, ScanItem{Group: k.Group, Key: k.Key, Namespace: k.Namespace, Holder: rec.Holder}),
+			append(last[:0], rec.Key...)
+		return true
 	})
 	if err == nil {
 		err = failed

@@ -28,6 +28,7 @@ type options struct {
 	job       job.Options
 	// Of a run with rollback:
 	rollback    bool
+	force       bool
 	participant string
 	every       time.Duration
 	// within, if set, stands between the job and the cluster, in tests.
@@ -48,7 +49,8 @@ destination) into keyed state by origin, exactly once. Killed and started again
 with the same input it resumes where it stopped: by the position of each origin,
 which is written with its state (--recovery session), or by checkpoints alone, which
 keep the position in the input (--recovery rollback; the whole cluster is taken back
-to the newest one). A keyspace is counted in one of the two ways. Without --input it only writes
+to the newest one, unless that harms another keyspace's job).
+A keyspace is counted in one of the two ways. Without --input it only writes
 the reports of what the cluster holds. "-" is standard input or output.
 
 Fields may be separated by commas, semicolons, tabs or bars. Title rows, blank rows,
@@ -100,6 +102,7 @@ func parse(args []string, getenv func(string) string, stderr io.Writer) (*option
 	f.StringVar(&recovery, "recovery", recovery, "how a run resumes: session or rollback")
 	f.StringVar(&o.participant, "participant", "", "name under which checkpoints keep the position, with --recovery rollback (the keyspace)")
 	f.DurationVar(&o.every, "checkpoint-every", 2*time.Second, "take a checkpoint after so long without one, with --recovery rollback; 0 leaves it to the cluster's --checkpoint-interval")
+	f.BoolVar(&o.force, "force-rollback", false, "roll back even if that harms the jobs of other keyspaces")
 	f.BoolVar(&o.quiet, "quiet", false, "no progress")
 	f.BoolVar(&o.version, "version", false, "print the version")
 	if err := f.Parse(args); err != nil {

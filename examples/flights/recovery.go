@@ -66,7 +66,14 @@ func (c *rollingCluster) RollBack(ctx context.Context, checkpoint uint64) error 
 		return rollingFailure(err)
 	}
 	defer closeClient(ctx, client)
-	err = client.RollBack(ctx, checkpoint)
+	var guard []keel.RollBackOption
+	if !c.o.force {
+		guard = append(guard, keel.SparingOtherJobs(c.o.keyspace))
+	}
+	err = client.RollBack(ctx, checkpoint, guard...)
+	if e, ok := errors.AsType[*keel.Error](err); ok && e.Field == "own_keyspaces" {
+		return fmt.Errorf("%w; count into a new keyspace with --recovery session, or pass --force-rollback", err)
+	}
 	if errors.Is(err, keel.ErrPrecondition) {
 		return err // another job would lose its position: that is an operator's to decide
 	}

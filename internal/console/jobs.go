@@ -17,7 +17,10 @@ type Job struct {
 	Running       bool     `json:"running"`
 	Bytes         uint64   `json:"bytes"`
 	RowsPerSecond *float64 `json:"rowsPerSecond,omitempty"`
-	ProgressMs    uint64   `json:"progressMs"`
+	// Throttled and Refused count writes of the last minute.
+	Throttled  uint64 `json:"throttled,omitempty"`
+	Refused    uint64 `json:"refused,omitempty"`
+	ProgressMs uint64 `json:"progressMs"`
 	// PointMs is the newest resume point, and BackupPointMs the newest in a cluster checkpoint.
 	PointMs           uint64   `json:"pointMs"`
 	BackupPointMs     uint64   `json:"backupPointMs"`

@@ -30,6 +30,8 @@ interface Job {
   running: boolean;
   bytes: number;
   rowsPerSecond?: number;
+  throttled?: number;
+  refused?: number;
   progressMs: number;
   pointMs: number;
   backupPointMs: number;

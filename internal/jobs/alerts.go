@@ -49,8 +49,13 @@ func (j *Job) alerts(nowMs uint64, hasPoints bool) (out []Alert) {
 	if r != nil {
 		checkpointsEvery, pointsEvery = duration(r.CheckpointIntervalMs), duration(r.IntervalMs)
 	}
-	// Only a record has the interval, without which any pause may be intended.
-	if idle := age(j.ProgressMs, nowMs); j.Running && j.ProgressMs != 0 && checkpointsEvery > 0 &&
+	restarts, idle := j.part.Restarts, age(j.ProgressMs, nowMs)
+	if looping := age(max(restarts.FirstMs, j.ProgressMs), restarts.LastMs); looping > patience {
+		out = append(out, Alert{Kind: Stalled, Title: "A job is stalled",
+			Cause:   fmt.Sprintf("%s has kept restarting for %v without a checkpoint", j, looping.Round(time.Minute)),
+			Remedy:  "See its exceptions in Flink. If its checkpoint is gone, resume it from a point:",
+			Command: "keelctl job resume-points " + j.ID})
+	} else if j.Running && j.ProgressMs != 0 && checkpointsEvery > 0 && // without a record, any pause may be intended
 		idle > max(patience, missedIntervals*checkpointsEvery) {
 		out = append(out, Alert{Kind: Stalled, Title: "A job is stalled",
 			Cause:  fmt.Sprintf("%s has completed no checkpoint for %v", j, idle.Round(time.Minute)),

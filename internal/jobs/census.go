@@ -22,6 +22,13 @@ type census struct {
 	Owned []ownedPart  `json:"owned,omitempty"`
 	// Keyspaces leaves out branched states.
 	Keyspaces map[string]keyspacePart `json:"keyspaces,omitempty"`
+	Traffic   []trafficPart           `json:"traffic,omitempty"`
+}
+
+// trafficPart is that of a state. Its key has no ID.
+type trafficPart struct {
+	Key
+	traffic
 }
 
 // extent is the part of the cluster that an answer covers.
@@ -60,6 +67,8 @@ type flinkPart struct {
 	Records map[string][]byte   `json:"records,omitempty"`
 	// Lineages are those of its partitions. Jobs that descend from each other share them.
 	Lineages map[uint64]bool `json:"lineages,omitempty"`
+	// Restarts is set while its tasks keep starting.
+	Restarts starts `json:"restarts,omitzero"`
 }
 
 type markPart struct {
@@ -109,8 +118,8 @@ type counter struct {
 	out    *census
 }
 
-func takeCensus(v *raftfsm.ReadView, sizes map[uint32]uint64, alive func(base.SessionID) bool) (*census, error) {
-	c := counter{view: v, sizes: sizes, alive: alive, labels: map[string]*flinkfmt.Label{},
+func takeCensus(v *raftfsm.ReadView, sizes map[uint32]uint64, alive func(base.SessionID) bool) (*counter, error) {
+	c := &counter{view: v, sizes: sizes, alive: alive, labels: map[string]*flinkfmt.Label{},
 		flink: map[Key]*flinkPart{}, out: &census{extent: extentOf(v), Keyspaces: map[string]keyspacePart{}}}
 	for _, d := range v.Declarations() {
 		count := c.countPlain
@@ -121,7 +130,7 @@ func takeCensus(v *raftfsm.ReadView, sizes map[uint32]uint64, alive func(base.Se
 			return nil, err
 		}
 	}
-	return c.out, nil
+	return c, nil
 }
 
 func (c *counter) countPlain(d *state.Declaration) (err error) {

@@ -30,8 +30,12 @@ type Job struct {
 	Running bool   `json:"running,omitempty"`
 	// StoredBytes is an estimate for one replica. A job with ownership has those of its keyspace.
 	StoredBytes uint64 `json:"storedBytes,omitempty"`
-	// RowsPerSecond is the recent write rate of a Flink job, or nil before it was measured.
+	// RowsPerSecond is the recent write rate of a running job, or nil before it was measured.
 	RowsPerSecond *float64 `json:"rowsPerSecond,omitempty"`
+	// Throttled counts the writes of the last minute that a rate has delayed, and Refused those that met a cap
+	// or a full disk. Flink jobs that share a state share them.
+	Throttled uint64 `json:"throttled,omitempty"`
+	Refused   uint64 `json:"refused,omitempty"`
 	// ProgressMs is the last completed checkpoint, or the last commit of a position.
 	ProgressMs uint64 `json:"progressMs,omitempty"`
 	// PointMs is the newest whole resume point.
@@ -81,7 +85,11 @@ type Point struct {
 // assemble adds up the shards' censuses.
 func assemble(v *meta.View, shards []*census, nowMs uint64) (all []*Job) {
 	flink, owned, keyspaces := map[Key]*flinkPart{}, map[Key]ownedPart{}, map[string]keyspacePart{}
+	sent := map[Key]traffic{}
 	for _, shard := range shards {
+		for _, p := range shard.Traffic {
+			sent[p.Key] = sent[p.Key].plus(p.traffic)
+		}
 		for _, p := range shard.Flink {
 			if flink[p.Key] == nil {
 				flink[p.Key] = newFlinkPart(p.Key, p.Name)
@@ -110,6 +118,9 @@ func assemble(v *meta.View, shards []*census, nowMs uint64) (all []*Job) {
 			all = append(all, ownedJob(key, owned[key], keyspaces[d.Keyspace], nowMs))
 		}
 	}
+	for _, j := range all {
+		j.addTraffic(sent[Key{Keyspace: j.Keyspace, State: j.State}])
+	}
 	slices.SortFunc(all, func(a, b *Job) int {
 		return cmp.Or(cmp.Compare(a.Keyspace, b.Keyspace), cmp.Compare(a.Name, b.Name),
 			cmp.Compare(b.ProgressMs, a.ProgressMs), cmp.Compare(a.ID, b.ID), cmp.Compare(a.State, b.State))
@@ -117,7 +128,17 @@ func assemble(v *meta.View, shards []*census, nowMs uint64) (all []*Job) {
 	return all
 }
 
+func (j *Job) addTraffic(t traffic) {
+	if !j.Flink() || j.Running || j.part.Restarts.LastMs != 0 {
+		j.Throttled, j.Refused = t.Throttled, t.Refused
+	}
+	if !j.Flink() && j.Running {
+		j.RowsPerSecond = new(float64(t.Rows) * 1000 / (rateSlots * slotMs))
+	}
+}
+
 func (p *flinkPart) merge(o *flinkPart) {
+	p.Restarts = p.Restarts.plus(o.Restarts)
 	p.Branches, p.Writes, p.Bytes = p.Branches+o.Branches, p.Writes+o.Writes, p.Bytes+o.Bytes
 	p.StartedMs, p.Completed = earlier(p.StartedMs, o.StartedMs), max(p.Completed, o.Completed)
 	p.WithoutPoints = p.WithoutPoints || o.WithoutPoints

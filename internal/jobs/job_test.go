@@ -33,6 +33,9 @@ func TestAlerts(t *testing.T) {
 		return point("p", now-minutesAgo*minuteMs, changes...)
 	}
 	plain := func(*Job) {}
+	restarted := func(first, last uint64) func(*Job) {
+		return func(j *Job) { j.part.Restarts = starts{now - first*minuteMs, now - last*minuteMs} }
+	}
 	for name, c := range map[string]struct {
 		job  *Job
 		want []AlertKind
@@ -46,7 +49,9 @@ func TestAlerts(t *testing.T) {
 		"points switched off": {with(job(1, true), 0, func(j *Job) { j.part.WithoutPoints = true }), nil},
 		"marks": {with(job(1, false), 0, func(j *Job) { j.UnreferencedMarks = 100 }),
 			[]AlertKind{MarksPileUp}},
-		"late timers": {&Job{OverdueTimerMs: 11 * minuteMs}, []AlertKind{Stalled}},
+		"restart loop":               {with(job(1, false, at(30)), 30, restarted(11, 0)), []AlertKind{Stalled}},
+		"restarts, with checkpoints": {with(job(1, true, at(1)), 1, restarted(30, 0)), nil},
+		"late timers":                {&Job{OverdueTimerMs: 11 * minuteMs}, []AlertKind{Stalled}},
 	} {
 		var got []AlertKind
 		for _, a := range c.job.alerts(now, true) {
@@ -88,7 +93,7 @@ func (h *loopback) Call(ctx context.Context, _ base.NodeID, _ uint8, request []b
 	return reply, err
 }
 
-func (h *loopback) LedShards() []Shard { return nil }
+func (h *loopback) Shards() []Shard { return nil }
 
 func managerWith(jobs int) *Manager {
 	host, l := &loopback{}, &Listing{}
@@ -144,14 +149,16 @@ func TestGoldenCalls(t *testing.T) {
 	key := Key{"flink", "jobs", "id"}
 	flink := &flinkPart{Key: key, Name: "orders", Branches: 1, StartedMs: 2, Writes: 3, Bytes: 4, Completed: 5,
 		WithoutPoints: true, Marks: map[string]markPart{"m": {6, 7, 8}}, Pins: map[string]markPart{"p": {6, 9, 8}},
-		Records: map[string][]byte{"p": {1}}, Lineages: map[uint64]bool{10: true}}
+		Records: map[string][]byte{"p": {1}}, Lineages: map[uint64]bool{10: true}, Restarts: starts{11, 12}}
 	listed := &Job{Key: key, Name: "orders", Running: true, StoredBytes: 1, RowsPerSecond: new(2.5), ProgressMs: 3,
 		PointMs: 4, Backup: 5, BackupPointMs: 6, Marks: 7, UnreferencedMarks: 8, OverdueTimerMs: 9,
+		Throttled: 10, Refused: 11,
 		Alerts: []Alert{{Stalled, "title", "cause", "remedy", "command"}}}
 	got, err := json.MarshalIndent([]any{
-		request{true, &release{2, map[uint32]map[string]bool{7: {"m": true}}}, true, &part{1, 2}},
+		request{true, true, &release{2, map[uint32]map[string]bool{7: {"m": true}}}, true, &part{1, 2}},
 		answer{[]*census{{extent{0, 64, 2}, []*flinkPart{flink}, []ownedPart{{Key{"shop", "totals", ""}, true, 1, 2}},
-			map[string]keyspacePart{"shop": {3, 4}}}}, &Listing{[]*Job{listed}, true}, &part{1, 3}},
+			map[string]keyspacePart{"shop": {3, 4}}, []trafficPart{{Key{"shop", "totals", ""}, traffic{5, 6, 7}}}}},
+			&Listing{[]*Job{listed}, true}, &part{1, 3}},
 	}, "", " ")
 	const file = "testdata/golden/v5/calls.json"
 	if *rewrite && err == nil {

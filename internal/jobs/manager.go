@@ -21,6 +21,8 @@ const Method = uint8(34)
 const (
 	// surveyTimeout bounds the wait for a node that hangs.
 	surveyTimeout = 20 * time.Second
+	// staleTimeout bounds the wait for nodes that are lost.
+	staleTimeout = 2 * time.Second
 	// recentTimeout bounds the wait for a listing that is already made.
 	recentTimeout = time.Second
 	// restFactor keeps the surveys of very many marks to a small part of the time.
@@ -35,8 +37,8 @@ type Host interface {
 	System() (System, error)
 	// LeaderHint is the node that is believed to lead a group, or "".
 	LeaderHint(base.GroupID) base.NodeID
-	// LedShards are those that this node leads.
-	LedShards() []Shard
+	// Shards are the replicas that run on this node.
+	Shards() []Shard
 	// Call has a node answer, which may be this one.
 	Call(ctx context.Context, node base.NodeID, method uint8, request []byte) ([]byte, error)
 	WallMs() uint64
@@ -48,10 +50,12 @@ type System interface {
 	Update(ctx context.Context, build func(*meta.View) (broadcast.Txn, error)) (base.Revision, error)
 }
 
-// Shard is a shard's leader.
+// Shard is a replica.
 type Shard interface {
-	// LeaderView is linearizable. The caller closes it.
-	LeaderView(ctx context.Context) (*raftfsm.ReadView, error)
+	// InOffice reports whether it leads.
+	InOffice() bool
+	// JobsView is linearizable unless it may be stale. The caller closes it.
+	JobsView(ctx context.Context, stale bool) (*raftfsm.ReadView, error)
 	// StateSizes returns the stored and buffered bytes of states, by their ids.
 	StateSizes(states []*meta.Declaration) map[uint32]uint64
 	// WriteOwn logs a request without a session and waits until it is applied.
@@ -73,10 +77,14 @@ type Manager struct {
 	// recent is the last listing of Run. It is nil unless this node leads the system group.
 	recent atomic.Pointer[Listing]
 	large  largeAnswers
+	meter  meter
 }
 
 // New returns a Manager. Resume points expire while Run runs.
-func New(host Host, o Options) *Manager { return &Manager{host: host, opts: o} }
+func New(host Host, o Options) *Manager {
+	return &Manager{host: host, opts: o,
+		meter: meter{traffic: map[source]*[slots]slot{}, starts: map[starter]starts{}}}
+}
 
 func (m *Manager) sync(ctx context.Context) (*meta.View, error) {
 	s, err := m.host.System()
@@ -86,31 +94,42 @@ func (m *Manager) sync(ctx context.Context) (*meta.View, error) {
 	return s.Sync(ctx)
 }
 
-// List surveys the jobs now. Write rates are those of the last regular survey.
+// List surveys the jobs now. Write rates of Flink jobs are those of the last regular survey.
 func (m *Manager) List(ctx context.Context) (*Listing, error) {
 	v, err := m.sync(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if !hasJobs(v) {
+	if !hasJobs(v.States()) {
 		return &Listing{}, nil
 	}
-	l, rates := m.survey(ctx, v), map[Key]*float64{}
+	l, rates := m.survey(ctx, v, request{Census: true}), map[Key]*float64{}
 	for _, j := range m.Recent(ctx).Jobs {
 		rates[j.Key] = j.RowsPerSecond
 	}
 	for _, j := range l.Jobs {
-		if j.Running {
+		if j.Flink() && j.Running {
 			j.RowsPerSecond = rates[j.Key]
 		}
 	}
 	return l, nil
 }
 
+// ListWithoutQuorum lists the jobs as any replicas that answer have them.
+func (m *Manager) ListWithoutQuorum(ctx context.Context) (*Listing, error) {
+	v, err := m.host.View()
+	if err != nil || !hasJobs(v.States()) {
+		return &Listing{}, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, staleTimeout)
+	defer cancel()
+	return m.survey(ctx, v, request{Census: true, Stale: true}), nil
+}
+
 // Recent returns the last regular survey, without resume points. It is empty and partial if the system
 // group's leader has none or does not answer.
 func (m *Manager) Recent(ctx context.Context) *Listing {
-	if v, err := m.host.View(); err != nil || !hasJobs(v) {
+	if v, err := m.host.View(); err != nil || !hasJobs(v.States()) {
 		return &Listing{}
 	}
 	if leader := m.host.LeaderHint(base.SystemGroup); leader != "" {
@@ -123,8 +142,8 @@ func (m *Manager) Recent(ctx context.Context) *Listing {
 	return &Listing{Partial: true}
 }
 
-func hasJobs(v *meta.View) bool {
-	return slices.ContainsFunc(v.States(), func(d *meta.Declaration) bool {
+func hasJobs(states []*meta.Declaration) bool {
+	return slices.ContainsFunc(states, func(d *meta.Declaration) bool {
 		return d.Kind == state.KindBranched.String() || d.Kind == state.KindJob.String()
 	})
 }
@@ -139,9 +158,10 @@ func (m *Manager) Run(ctx context.Context) {
 			return
 		case <-time.After(pause):
 		}
+		m.meter.forget(m.host.WallMs())
 		v, err := m.host.View()
 		if err != nil || m.host.LeaderHint(base.SystemGroup) != m.opts.NodeID ||
-			!hasJobs(v) && len(v.IdlePoints()) == 0 {
+			!hasJobs(v.States()) && len(v.IdlePoints()) == 0 {
 			w, pause = &watch{Manager: m}, m.opts.Interval
 			m.recent.Store(nil)
 			continue
@@ -171,7 +191,7 @@ func (w *watch) round(ctx context.Context) (took time.Duration, err error) {
 		return 0, err
 	}
 	begun := time.Now()
-	l := w.survey(ctx, v)
+	l := w.survey(ctx, v, request{Census: true})
 	now := time.Now()
 	w.publish(l, now)
 	if l.Partial {

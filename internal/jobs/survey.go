@@ -10,10 +10,12 @@ import (
 	"github.com/keelstate/keelstate/internal/base"
 )
 
-// request and answer are node call 34 (docs/formats/node-calls.md). One field of a request is set.
+// request and answer are node call 34 (docs/formats/node-calls.md). A request asks for one thing.
 type request struct {
 	// Census asks about each shard that the node leads.
 	Census bool `json:"census,omitempty"`
+	// Stale goes with Census, and asks about each of the node's replicas as it is.
+	Stale bool `json:"stale,omitempty"`
 	// Release is carried out in each of them.
 	Release *release `json:"release,omitempty"`
 	// Recent asks the system group's leader for its last listing.
@@ -42,8 +44,11 @@ func (m *Manager) Serve(ctx context.Context, _ base.NodeID, raw []byte) ([]byte,
 		return m.large.encode(answer{Recent: m.recent.Load()})
 	}
 	var out answer
-	for _, shard := range m.host.LedShards() {
-		c, err := m.serveShard(ctx, shard, q.Release)
+	for _, shard := range m.host.Shards() {
+		if !shard.InOffice() && !q.Stale {
+			continue
+		}
+		c, err := m.serveShard(ctx, shard, q)
 		if err != nil {
 			m.opts.Logger.Debug("looking at the jobs of a shard", "error", err)
 			continue
@@ -53,22 +58,30 @@ func (m *Manager) Serve(ctx context.Context, _ base.NodeID, raw []byte) ([]byte,
 	return m.large.encode(out)
 }
 
-func (m *Manager) serveShard(ctx context.Context, shard Shard, r *release) (*census, error) {
+func (m *Manager) serveShard(ctx context.Context, shard Shard, q request) (*census, error) {
 	v, err := m.host.View()
 	if err != nil {
 		return nil, err
 	}
 	sizes := shard.StateSizes(v.States())
-	view, err := shard.LeaderView(ctx)
+	view, err := shard.JobsView(ctx, q.Stale && q.Release == nil)
 	if err != nil {
 		return nil, err
 	}
 	defer view.Close()
-	if r != nil {
-		return &census{extent: extentOf(view)}, r.apply(shard, view)
+	if q.Release != nil {
+		return &census{extent: extentOf(view)}, q.Release.apply(shard, view)
 	}
 	// A session that this copy of the metadata has not heard of yet is alive.
-	return takeCensus(view, sizes, func(id base.SessionID) bool { return id >= v.NextSessionID() || v.SessionAlive(id) })
+	c, err := takeCensus(view, sizes, func(id base.SessionID) bool {
+		return id >= v.NextSessionID() ||
+			v.SessionAlive(id)
+	})
+	if err != nil {
+		return nil, err
+	}
+	m.meter.addTo(c, view.Group, m.host.WallMs())
+	return c.out, nil
 }
 
 // askAll returns the answers of the shards' leaders, without overlaps, and whether they cover every
@@ -105,10 +118,10 @@ func (m *Manager) askAll(ctx context.Context, v *meta.View, q request) (shards [
 }
 
 // survey lists the jobs as they are now.
-func (m *Manager) survey(ctx context.Context, v *meta.View) *Listing {
+func (m *Manager) survey(ctx context.Context, v *meta.View, q request) *Listing {
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
-	shards, whole := m.askAll(ctx, v, request{Census: true})
+	shards, whole := m.askAll(ctx, v, q)
 	nowMs := m.host.WallMs()
 	l := &Listing{Jobs: assemble(v, shards, nowMs), Partial: !whole}
 	for _, j := range l.Jobs {

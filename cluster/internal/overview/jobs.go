@@ -15,7 +15,8 @@ func jobTable(l jobs.Listing) console.Jobs {
 	for _, j := range l.Foremost(shownJobs) {
 		row := console.Job{Keyspace: j.Keyspace, Name: fmt.Sprintf("%.200s", j.Name), FlinkID: j.ID, Running: j.Running,
 			Bytes: j.StoredBytes, RowsPerSecond: j.RowsPerSecond, ProgressMs: j.ProgressMs, PointMs: j.PointMs,
-			BackupPointMs: j.BackupPointMs, UnreferencedMarks: j.UnreferencedMarks, OverdueTimerMs: j.OverdueTimerMs}
+			BackupPointMs: j.BackupPointMs, UnreferencedMarks: j.UnreferencedMarks, OverdueTimerMs: j.OverdueTimerMs,
+			Throttled: j.Throttled, Refused: j.Refused}
 		for _, a := range j.Alerts {
 			row.Alerts = append(row.Alerts, string(a.Kind))
 		}

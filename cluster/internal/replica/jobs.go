@@ -8,9 +8,13 @@ import (
 	"github.com/keelstate/keelstate/raftfsm"
 )
 
-// LeaderView is a linearizable view of the shard, whatever its range is. The caller closes it.
-func (r *Replica) LeaderView(ctx context.Context) (*raftfsm.ReadView, error) {
+// JobsView is a view of the shard, whatever its range is. It is linearizable unless it may be stale. The
+// caller closes it.
+func (r *Replica) JobsView(ctx context.Context, stale bool) (*raftfsm.ReadView, error) {
 	h := r.machine.Header()
+	if stale && r.Healthy() == nil {
+		return r.machine.ReadView(h.Epoch, h.Incarnation)
+	}
 	return r.view(ctx, Route{Group: r.ID, Epoch: h.Epoch, Incarnation: h.Incarnation})
 }
 

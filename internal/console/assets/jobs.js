@@ -9,8 +9,10 @@ function ago(ms) {
 }
 
 /** @param {Job} job */
-function status({ running, alerts = [] }) {
+function status({ running, throttled, refused, alerts = [] }) {
   const warnings = alerts.map((alert) => badge("warn", alert.replaceAll("-", " ")));
+  if (throttled) warnings.push(badge("warn", `${count(throttled)} throttled/min`));
+  if (refused) warnings.push(badge("warn", `${count(refused)} refused/min`));
   return el("div.badges", running ? badge("good", "running") : badge("absent", "stopped"), ...warnings);
 }
 
