@@ -6,6 +6,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"sync"
@@ -445,3 +446,44 @@ func TestFamilyWaitsForAFullDisk(t *testing.T) {
 
 // pause is the time between two looks at a condition.
 func pause() { time.Sleep(5 * time.Millisecond) }
+
+// The rows of two jobs alternate, so no file can simply be deleted.
+func TestCompactionOnANearlyFullDiskGoesInSteps(t *testing.T) {
+	const groups, rows, size = 128, 256, 2048 // 64 MiB a job
+	disk := smallDisk(t, 400<<20)
+	s := openTest(t, newTestDriver(t, Options{MemoryBytes: 64 << 20, FamilyBufferBytes: 8 << 20}), disk+"/s")
+	must(t, s.EnsureFamily(1, engine.FamilyOptions{GroupWidth: 1}))
+	random, value, b := rand.NewChaCha8([32]byte{}), make([]byte, size), &engine.Batch{}
+	for g := range groups {
+		b.Reset()
+		for row := range 2 * rows {
+			_, _ = random.Read(value)
+			b.Put(1, []byte{byte(g), byte(row / rows), byte(row)}, value)
+		}
+		must(t, s.Write(b))
+	}
+	must(t, s.Compact())
+	b.Reset()
+	for g := range groups {
+		b.Delete(1, []byte{byte(g)}) // as the record of a job's partition
+		b.DeleteRange(1, []byte{byte(g), 0}, []byte{byte(g), 1})
+	}
+	must(t, s.Write(b))
+	must(t, s.Flush())
+	must(t, os.WriteFile(disk+"/first", make([]byte, 4<<20), 0o600))
+	must(t, os.WriteFile(disk+"/second", make([]byte, 44<<20), 0o600))
+	fill(t, disk+"/filler")
+
+	must(t, os.Remove(disk+"/first"))
+	if err := s.Compact(); !errors.Is(err, syscall.ENOSPC) || !s.Healthy() {
+		t.Fatalf("without room for one file: %v, healthy %v", err, s.Healthy())
+	}
+	must(t, os.Remove(disk+"/second"))
+	must(t, s.Compact())
+	if got := s.Stats().DiskBytes; got > 70<<20 {
+		t.Errorf("%d bytes are left", got)
+	}
+	if got := collect(t, s, 1, nil, nil, engine.ScanOptions{KeysOnly: true}); len(got) != groups*rows {
+		t.Errorf("%d rows are left", len(got))
+	}
+}

@@ -64,7 +64,18 @@ static std::vector<std::string> Chunk(const Family& f, int from, bool single, co
   return files;
 }
 
-Status CompactLevel(ks_store* s, const Family& f, int from, int to, bool single, const Wanted& wanted) {
+// What the family's options say for a level. RocksDB would assert that it is not above the base level.
+static rocksdb::CompressionType CompressionOf(const Family& f, int level) {
+  const rocksdb::Options o = f.db->GetOptions(f.handle);
+  if (o.compression_per_level.empty()) return o.compression;
+  uint64_t base = 1;
+  f.db->GetIntProperty(f.handle, "rocksdb.base-level", &base);
+  const int last = static_cast<int>(o.compression_per_level.size()) - 1;
+  return o.compression_per_level[std::clamp(level - static_cast<int>(base) + 1, 0, last)];
+}
+
+Status CompactLevel(ks_store* s, const Family& f, int from, int to, bool single, const Wanted& wanted,
+                    const RoomCheck& room) {
   for (int busy = 0;;) {
     if (s->interrupted.load()) return Status::ShutdownInProgress("closing the store");
     if (s->cancelled.load()) return Status::Incomplete("cancelled");
@@ -74,10 +85,11 @@ Status CompactLevel(ks_store* s, const Family& f, int from, int to, bool single,
     Status st = Status::Aborted();
     if (!files.empty()) {
       rocksdb::CompactionOptions o;
-      o.compression = rocksdb::kDisableCompressionOption;  // as the family's options say
+      o.compression = CompressionOf(f, to);
       // The default is one file of any size, which incremental checkpoints cannot reuse in part.
       o.output_file_size_limit = f.db->GetOptions(f.handle).target_file_size_base;
-      st = f.db->CompactFiles(o, f.handle, files, to);
+      st = room ? room(files) : Status::OK();
+      if (st.ok()) st = f.db->CompactFiles(o, f.handle, files, to);
     }
     if (st.ok()) {
       busy = 0;
@@ -116,6 +128,7 @@ static Status AwaitRunning(ks_store* s, const Family& f) {
 // and writes the older ones of that level anew.
 static Status CompactFamily(ks_store* s, const Family& f) {
   if (Status st = AwaitRunning(s, f); !st.ok()) return st;
+  if (IsTight(f)) return CompactTightly(s, f);
   const uint64_t begun = NewestFile(f);
   for (int from = 0; from < f.db->NumberLevels(f.handle); from++) {
     rocksdb::ColumnFamilyMetaData meta;

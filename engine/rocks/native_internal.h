@@ -20,6 +20,7 @@
 #include "rocksdb/cache.h"
 #include "rocksdb/listener.h"
 #include "rocksdb/metadata.h"
+#include "rocksdb/sst_partitioner.h"
 #include "rocksdb/write_buffer_manager.h"
 
 namespace keelstate {
@@ -132,15 +133,28 @@ using Family = ks_family;
 // Which files of a level a compaction takes.
 using Wanted = std::function<bool(const rocksdb::SstFileMetaData&)>;
 
+// Fails if the disk has no room to compact these files.
+using RoomCheck = std::function<rocksdb::Status(const std::vector<std::string>& files)>;
+
 // Compacts the wanted files of a level into a level, all together or, with single
 // set, one by one: RocksDB takes all between two files that it is given. What it
 // writes must not be wanted, or it does not end. It waits for compactions that
 // have such files.
-rocksdb::Status CompactLevel(ks_store* s, const Family& f, int from, int to, bool single, const Wanted& wanted);
+rocksdb::Status CompactLevel(ks_store* s, const Family& f, int from, int to, bool single, const Wanted& wanted,
+                             const RoomCheck& room = nullptr);
 
 // The next level with files; the last level for files of level 0 that are alone;
 // the level itself if it is the lowest with files.
 int LevelBelow(const rocksdb::ColumnFamilyMetaData& meta, int from);
+
+// Makes manual compactions follow Switches::cuts (native_tight.cc).
+std::shared_ptr<rocksdb::SstPartitionerFactory> NewCuts(std::shared_ptr<Switches> switches);
+
+// Whether the disk may lack the room to compact a family in large steps.
+bool IsTight(const Family& f);
+
+// Compacts a family in steps of about one file, and fails with NoSpace before one that may not fit.
+rocksdb::Status CompactTightly(ks_store* s, const Family& f);
 
 // The highest number of a file of the family.
 uint64_t NewestFile(const Family& f);

@@ -274,6 +274,7 @@ ks_family* ks_family_new(ks_driver* d, ks_family_options fo, void* options) {
     o.table_properties_collector_factories.push_back(
         rocksdb::NewCompactOnDeletionCollectorFactory(kDeletionWindow, kDeletionsInWindow));
   }
+  o.sst_partitioner_factory = NewCuts(f->switches);
   o.memtable_factory = NewMemtables(f->switches, o.write_buffer_size, fo.group_width);
   o.table_factory = NewTables(f->switches, d->cache, *o.table_factory->GetOptions<rocksdb::BlockBasedTableOptions>());
   return f;
