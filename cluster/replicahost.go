@@ -26,6 +26,7 @@ type replicaHost struct{ backupHost }
 
 func (h replicaHost) View() (*meta.View, error)                         { return h.n.metaView() }
 func (h replicaHost) Generation(id base.GroupID) uint64                 { return h.n.Identity().Replicas[id] }
+func (h replicaHost) DiskRoom() (uint64, bool)                          { return h.n.disk.Room() }
 func (h replicaHost) RefuseWrite(req *raftfsm.Request) error            { return h.n.disk.Refuse(req) }
 func (h replicaHost) Fatal(err error)                                   { h.n.fatal(err) }
 func (h replicaHost) Sibling(id base.GroupID) (*replica.Replica, error) { return h.n.replicaOf(id) }

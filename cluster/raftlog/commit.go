@@ -150,7 +150,7 @@ func (l *Log) commitBatch(ops []*op) error {
 	}
 	c := &l.commit
 	c.batch++
-	rolled := c.hasBody && c.active.size.Load() >= l.opt.SegmentBytes
+	rolled := (l.rollEarly.Swap(false) || c.active.size.Load() >= l.opt.SegmentBytes) && c.hasBody
 	if rolled {
 		if err := l.roll(); err != nil {
 			return err

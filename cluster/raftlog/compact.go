@@ -43,12 +43,19 @@ func (l *Log) compactOnce() bool {
 		return false
 	}
 	l.mu.RLock()
-	var oldest *segment
-	if len(l.mu.segments) > 1 {
-		oldest = l.mu.segments[0]
+	if len(l.mu.segments) == 0 { // closed
+		l.mu.RUnlock()
+		return false
 	}
+	oldest, alone := l.mu.segments[0], len(l.mu.segments) == 1
 	l.mu.RUnlock()
-	if oldest == nil {
+	if wish := l.shrinking.Load(); wish != nil && (alone || oldest.live.Load() > 0) {
+		if l.shrink(wish, oldest, alone) {
+			return true
+		}
+		l.shrinking.CompareAndSwap(wish, nil)
+	}
+	if alone {
 		return false
 	}
 	if oldest.live.Load() == 0 {

@@ -131,7 +131,10 @@ type Log struct {
 	queue  opQueue
 	commit committer     // owned by the committer goroutine
 	kick   chan struct{} // capacity 1: the compactor has something to look at
-	stop   chan struct{} // closed by Close when the committer has ended
+	// shrinking and rollEarly belong to Shrink.
+	shrinking atomic.Pointer[shrinkWish]
+	rollEarly atomic.Bool
+	stop      chan struct{} // closed by Close when the committer has ended
 	// closing is closed by Close before that: no write waits for space any more.
 	closing chan struct{}
 	// chores are run by the committer between two batches.

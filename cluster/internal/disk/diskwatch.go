@@ -219,6 +219,15 @@ func (d *Watch) Full() {
 	d.Low.Store(true)
 }
 
+// Room returns the free bytes, and whether the disk counts as full. Then it looks anew.
+func (d *Watch) Room() (free uint64, full bool) {
+	if !d.Low.Load() {
+		return d.Free.Load(), false
+	}
+	space, _ := d.opts.Space(d.opts.DataDir) // nothing is free on a disk that cannot tell
+	return space.Free, true
+}
+
 // Sick says in words what is wrong with the disk, empty if nothing is.
 func (d *Watch) Sick() string {
 	switch {

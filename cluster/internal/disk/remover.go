@@ -90,6 +90,21 @@ func (m *Remover) Remove(path string) error {
 	return nil
 }
 
+// Await returns when all that was put aside is gone, or after ten seconds.
+func (m *Remover) Await(ctx context.Context) {
+	const pause, looks = 20 * time.Millisecond, 500
+	for range looks {
+		if names, err := datadir.DirNames(m.dir); err != nil || len(names) == 0 {
+			return
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(pause):
+		}
+	}
+}
+
 // Run removes what there is until ctx ends; what is left then is removed by the
 // next process.
 func (m *Remover) Run(ctx context.Context) {

@@ -120,6 +120,9 @@ func (r *Replica) Compact(ctx context.Context, applied uint64) (*Sizes, error) {
 	if err := r.machine.WaitApplied(ctx, applied); err != nil {
 		return nil, err
 	}
+	if _, full := r.host.DiskRoom(); full {
+		return r.compactOnFullDisk(ctx)
+	}
 	store, release, err := r.machine.Store()
 	if err != nil {
 		return nil, err

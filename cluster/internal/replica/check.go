@@ -65,6 +65,7 @@ func (r *Replica) check(v *meta.View) {
 	r.replaceBloatedSnapshot()
 	r.checkExpiry()
 	r.checkBranched()
+	r.checkSpace()
 	r.checkFeeds(v)
 	r.checkTuning()
 	r.load.sample(r.machine.Header(), time.Now())

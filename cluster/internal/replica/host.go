@@ -41,6 +41,8 @@ type Lifecycle interface {
 	BuildRecovered(id base.GroupID, build func() error) error
 	// RefuseWrite fails for a write that the node's disk has no room for.
 	RefuseWrite(req *raftfsm.Request) error
+	// DiskRoom returns the free bytes, and whether the disk counts as full.
+	DiskRoom() (free uint64, full bool)
 	// Fatal stops the node.
 	Fatal(err error)
 }

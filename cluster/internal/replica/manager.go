@@ -56,6 +56,8 @@ type Manager struct {
 	opts Options
 	// handovers holds the token of WithHandovers.
 	handovers chan struct{}
+	// reclaiming holds the token of Replica.reclaim.
+	reclaiming chan struct{}
 	// splitOff maps a shard's id to the time.Time of its noteSplit.
 	splitOff sync.Map
 	// snapshots counts those that are being taken for the size of a log.
@@ -65,7 +67,8 @@ type Manager struct {
 
 // NewManager returns a manager whose replicas end with ctx.
 func NewManager(ctx context.Context, host Host, o Options) *Manager {
-	return &Manager{ctx: ctx, host: host, opts: o, handovers: make(chan struct{}, 1)}
+	return &Manager{ctx: ctx, host: host, opts: o, handovers: make(chan struct{}, 1),
+		reclaiming: make(chan struct{}, 1)}
 }
 
 // ShardDir has the directories of a shard's replicas on this node.

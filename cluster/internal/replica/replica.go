@@ -62,10 +62,11 @@ type Replica struct {
 	// waited for within a context.
 	declaring chan struct{}
 	// ticking holds one token for who proposes a tick for TTL.
-	ticking  chan struct{}
-	cleanup  cleanup
-	sweeping sweeping
-	feeding  feeding
+	ticking    chan struct{}
+	cleanup    cleanup
+	sweeping   sweeping
+	reclaiming reclaiming
+	feeding    feeding
 	// keptBytes is the size of the log after the last snapshot.
 	keptBytes atomic.Uint64
 	// hashedAt is when a hash mark was last used; not set: no marks.

@@ -1,0 +1,189 @@
+package cluster_test
+
+import (
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"syscall"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/keelstate/keelstate/cluster"
+	"github.com/keelstate/keelstate/cluster/internal/disk"
+	"github.com/keelstate/keelstate/engine"
+	"github.com/keelstate/keelstate/engine/state"
+	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/jobs/flinkfmt"
+	"github.com/keelstate/keelstate/internal/state/branch"
+	"github.com/keelstate/keelstate/internal/testcluster"
+)
+
+const jobPartitions = 32
+
+func jobCall(id engine.FamilyID, job string, partition int, call branch.Call) state.Mutation {
+	m := branchCall(id, call)
+	m.Key = fmt.Append(nil, job, partition)
+	return m
+}
+
+// storeJob leaves so many MiB that do not compress under the mark m.
+func (k *kit) storeJob(id engine.FamilyID, job string, mib int) {
+	random := rand.NewChaCha8([32]byte{job[0]})
+	for p := range jobPartitions {
+		rows := jobCall(id, job, p, branch.Call{Action: branch.Write, Branch: "b"})
+		for i := range mib << 10 / jobPartitions {
+			rows.Entries = append(rows.Entries, state.Entry{UserKey: fmt.Append(nil, i), Value: make([]byte, 1<<10)})
+			_, _ = random.Read(rows.Entries[i].Value)
+		}
+		k.mustWrite(jobCall(id, job, p, branch.Call{Action: branch.Open, Branch: "b"}), rows,
+			jobCall(id, job, p,
+				branch.Call{Action: branch.Mark, Branch: "b", Mark: "m", Number: uint64(len(rows.Entries))}),
+			jobCall(id, job, p, branch.Call{Action: branch.Close, Branch: "b"}))
+	}
+}
+
+func (k *kit) releaseJob(id engine.FamilyID, job string) {
+	for p := range jobPartitions {
+		k.mustWrite(jobCall(id, job, p, branch.Call{Action: branch.Release, Mark: "m"}))
+	}
+}
+
+// awaitAtMost waits until the files of every node take at most so many MiB. Links count once.
+func (k *kit) awaitAtMost(mib int64) {
+	k.t.Helper()
+	for _, i := range k.Running() {
+		k.Eventually("the space returns", func() error {
+			sizes, sum, large := map[uint64]int64{}, int64(0), []string{}
+			err := filepath.Walk(k.Dir(i), func(path string, info fs.FileInfo, err error) error {
+				if err == nil && info.Name() != "BALLAST" && info.Name() != "filler" {
+					sizes[info.Sys().(*syscall.Stat_t).Ino] = info.Size()
+					if info.Size() > 1<<20 {
+						large = append(large, path)
+					}
+				}
+				return err
+			})
+			for _, size := range sizes {
+				sum += size
+			}
+			if err == nil && sum > mib<<20 {
+				err = fmt.Errorf("node %d has %d MiB, with %q", i, sum>>20, large)
+			}
+			return err
+		})
+	}
+}
+
+func TestTheSpaceOfAReleasedJobReturnsOnEveryNode(t *testing.T) {
+	t.Parallel()
+	k := newKit(t, testcluster.Options{Engine: "rocks"})
+	id := k.declareBranched()
+	k.storeJob(id, "stays", 2)
+	k.storeJob(id, "goes", 24)
+	f := k.follower()
+	k.Stop(f) // it hears of the release only after a restart
+	k.releaseJob(id, "goes")
+	k.Start(f)
+	k.awaitAtMost(8)
+	k.checkHashes()
+}
+
+func TestTheSpaceOfAReleasedJobReturnsOnAFullDisk(t *testing.T) {
+	t.Parallel()
+	k := newKit(t, testcluster.Options{Engine: "rocks", Nodes: 1, Unfounded: true})
+	k.Stop(0)
+	if err := unix.Mount("tmpfs", k.Dir(0), "tmpfs", 0, "size=400m"); err != nil {
+		t.Skipf("a small disk needs root: %v", err)
+	}
+	t.Cleanup(func() { _ = unix.Unmount(k.Dir(0), unix.MNT_DETACH) })
+	k.Start(0)
+	defer k.Stop(0)
+	k.Found()
+	k.declare()
+	id := k.declareBranched()
+	k.storeJob(id, "stays", 10)
+	k.storeJob(id, "goes", 70)
+	filler, err := os.Create(filepath.Join(k.Dir(0), "filler"))
+	for space := (disk.Space{Free: 1 << 30}); err == nil && space.Free > 30<<20; space, _ = disk.SpaceOf(k.Dir(0)) {
+		_, err = filler.Write(make([]byte, 1<<20))
+	}
+	if err := errors.Join(err, filler.Close()); err != nil {
+		t.Fatal(err)
+	}
+	k.releaseJob(id, "goes")
+	k.awaitAtMost(16)
+	k.mustWrite(k.put("room", "again"))
+}
+
+func TestAFullDiskTakesOnlyTheSmallBookkeepingOfAJob(t *testing.T) {
+	t.Parallel()
+	var full atomic.Bool
+	k := newKit(t, testcluster.Options{Nodes: 1, Configure: fullWhen(&full)})
+	id, notices := k.declareBranched(), branchedState
+	notices.Name += flinkfmt.NoticesSuffix
+	d, _, rev, err := k.Node(0).Declare(k.ctx(), notices)
+	if k.rev = rev; err != nil {
+		t.Fatal(err)
+	}
+	put := func(id engine.FamilyID, bytes int) error {
+		m := branchCall(id, branch.Call{Action: branch.Write, Branch: "b"})
+		m.Entries = []state.Entry{{UserKey: []byte("k"), Value: make([]byte, bytes)}}
+		k.seq++
+		request := k.request(k.seq, m)
+		request.Prev = 0 // it may have been refused
+		result := k.submit(0, request)
+		return result.Failure()
+	}
+	full.Store(true)
+	open := branch.Call{Action: branch.Open, Branch: "b"}
+	k.mustWrite(branchCall(id, open), branchCall(d.ID, open))
+	eventually(t, "rows are refused", func() bool { return errors.Is(put(id, 1), base.ErrDiskFull) })
+	if small, large := put(d.ID, 60<<10), put(d.ID, 65<<10); small != nil || !errors.Is(large, base.ErrDiskFull) {
+		t.Fatalf("a small notice: %v; a large one: %v", small, large)
+	}
+}
+
+func fullWhen(full *atomic.Bool) func(int, *cluster.Options) {
+	return func(_ int, o *cluster.Options) {
+		o.DiskSpace = func(string) (cluster.DiskSpace, error) {
+			free := map[bool]uint64{true: 30 << 20, false: 500 << 20}[full.Load()]
+			return cluster.DiskSpace{Free: free, Total: 1 << 30}, nil
+		}
+	}
+}
+
+func TestAFullDiskCutsTheLogAndAllowsACompaction(t *testing.T) {
+	t.Parallel()
+	var full atomic.Bool
+	k := newKit(t, testcluster.Options{Engine: "rocks", Configure: fullWhen(&full)})
+	random, value := rand.NewChaCha8([32]byte{}), make([]byte, 256<<10)
+	var clears []state.Mutation
+	for i := range 48 {
+		_, _ = random.Read(value)
+		put := k.put(fmt.Sprint(i), hex.EncodeToString(value[:128<<10]))
+		k.mustWrite(put)
+		clears = append(clears, state.Mutation{State: put.State, Op: state.OpClear, Key: put.Key})
+	}
+	full.Store(true)
+	for _, i := range k.Running() {
+		k.Eventually("the log is cut", func() error {
+			if log, err := os.ReadDir(filepath.Join(k.Dir(i), "raftlog")); err != nil ||
+				log[0].Name() == "00000001.rlog" {
+				return fmt.Errorf("%v, %w", log, err)
+			}
+			return nil
+		})
+	}
+	k.mustWrite(clears...)
+	(&members{k, 0}).awaitReplicated()
+	if a, b, err := k.Node(0).CompactShard(k.ctx(), 1); err != nil || b > a/10 {
+		t.Fatal(a, b, err)
+	}
+	k.awaitAtMost(4)
+}
