@@ -52,6 +52,7 @@ func (e *Error) because(why *Error) *Error {
 	if why == nil {
 		return e
 	}
+	e.throttled = why.Throttled()
 	text := why.Hint
 	if why.Code != codeDeadline {
 		text = "last failure: " + why.condition()

@@ -92,7 +92,12 @@ type Error struct {
 	cause   error
 	message string // the cause in full, where Hint is taken by a remedy
 	stream  bool   // it ended a stream that others share
+	// throttled says that a quota's rate held the call back until its deadline.
+	throttled bool
 }
+
+// Throttled reports whether a quota's rate has refused the write, or has held it back until its deadline.
+func (e *Error) Throttled() bool { return e.throttled || e.Field == base.FieldQuota }
 
 // Error is one line of text: field, condition, shard, outcome, hint.
 func (e *Error) Error() string {

@@ -26,6 +26,15 @@ class Quotas(ClusterTest):
         self.log.add("k", *range(2600, 2700))
         self.assertEqual(self.log.get("k"), list(range(2700)))
 
+    def test_writes_that_advance_outlast_the_timeout(self):
+        self.quota("--mutations-per-second", "100")
+        started = [self.start(*range(first, first + 10)) for first in range(0, 900, 10)]
+        with self.fails("deadline"):
+            self.client.flush(timeout=0.1)
+        with mock.patch.object(self.client._api.connection, "timeout", 5):
+            started[-1].wait()
+        self.assertEqual(self.log.get("k"), list(range(900)))
+
     def test_the_retry_delay_is_kept_and_few_writes_go_first(self):
         throttled = refusal("overloaded", field="quota", retryable=True, retry_after_ms=50)
         self.tap.rule = lambda request: throttled

@@ -63,14 +63,16 @@ func (im *Importer) broadcast(ctx context.Context, r *jsonReader, h *broadcastHe
 		im.Imported.Add(int64(len(missing)))
 		return err
 	}
-	ctx, cancel := step(ctx, im.Patience)
-	defer cancel()
 	for len(missing) > 0 {
 		n := 0
 		for size := 0; n < min(len(missing), requestMutations) && size < nonkeyed.MaxRequestBytes/4; n++ {
 			size += len(missing[n].Key) + len(missing[n].Value)
 		}
-		if _, err := h.open(im.Client).PutAll(ctx, missing[:n]...); im.wrote(err) != nil {
+		err := im.patiently(ctx, func(ctx context.Context) error {
+			_, err := h.open(im.Client).PutAll(ctx, missing[:n]...)
+			return im.wrote(err)
+		})
+		if err != nil {
 			return fmt.Errorf("broadcast state %s: %w", h.Name, err)
 		}
 		im.Imported.Add(int64(n))

@@ -33,8 +33,18 @@ func (l *loader) commit(ctx context.Context, c chunk) error {
 		l.Imported.Add(int64(c.records))
 		return nil
 	}
-	ctx, cancel := step(ctx, l.Patience)
-	defer cancel()
+	return l.patiently(ctx, func(ctx context.Context) error {
+		before := len(c.groups)
+		err := l.sendAll(ctx, c)
+		if errors.Is(err, keel.ErrDeadline) && len(c.groups) < before && l.Patience > 0 {
+			return fmt.Errorf("%w: %w", errAdvancing, err)
+		}
+		return err
+	})
+}
+
+// sendAll removes what was applied from the chunk.
+func (l *loader) sendAll(ctx context.Context, c chunk) error {
 	for len(c.groups) > 0 {
 		ends, err := l.shardEnds(ctx)
 		if err != nil {

@@ -37,6 +37,8 @@ type Importer struct {
 	Imported, Skipped atomic.Int64
 	// Rejected counts the rows written to BadRows.
 	Rejected atomic.Int64
+	// throttled says that a quota was noted.
+	throttled atomic.Bool
 	// Wrote says that this run has or may have written records.
 	Wrote atomic.Bool
 

@@ -122,8 +122,10 @@ func (o *operatorList) normalize() error {
 
 // operatorList writes a list that is absent, empty or as an interrupted import left it.
 func (im *Importer) operatorList(ctx context.Context, o *operatorList) error {
-	ctx, cancel := step(ctx, im.Patience)
-	defer cancel()
+	return im.patiently(ctx, func(ctx context.Context) error { return im.completeList(ctx, o) })
+}
+
+func (im *Importer) completeList(ctx context.Context, o *operatorList) error {
 	old := &operatorList{Name: o.Name, ValueType: o.ValueType}
 	if err := cmp.Or(o.normalize(), old.read(ctx, live{im.Client})); err != nil && !errors.Is(err, keel.ErrUndeclared) {
 		return err

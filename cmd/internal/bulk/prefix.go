@@ -51,10 +51,8 @@ func (l *loader) savePrefix(ctx context.Context, p prefix) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := step(ctx, l.Patience)
-	defer cancel()
-	b := l.Client.Batch()
-	b.Add(l.store.prefixes().SetOp(key, p.String()))
-	_, err = b.Start(ctx).Wait(ctx)
-	return err
+	return l.patiently(ctx, func(ctx context.Context) error {
+		_, err := l.Client.Batch().Add(l.store.prefixes().SetOp(key, p.String())).Start(ctx).Wait(ctx)
+		return err
+	})
 }

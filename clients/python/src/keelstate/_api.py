@@ -14,7 +14,7 @@ from ._reader import Read
 from ._routed import Routed
 from ._router import Router
 from ._sessions import Sessions
-from ._waiting import Waiter
+from ._waiting import Exact, Waiter
 from ._wire import fields
 from ._writer import Writer
 from .v1 import cluster_pb2, common_pb2, nonkeyed_pb2
@@ -113,7 +113,7 @@ class Api:
             return self.connection.deadline()
         if not isinstance(timeout, (int, float)) or not 0 <= timeout <= 3600:
             raise invalid(f"use 0 to 3600 seconds, not {timeout!r}", "timeout")
-        return self.connection.deadline() - self.connection.timeout + timeout
+        return Exact(self.connection.deadline() - self.connection.timeout + timeout)
 
     def close(self) -> None:
         self.connection.check_process()

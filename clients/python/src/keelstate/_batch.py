@@ -158,7 +158,7 @@ class PendingCore:
 
 
 async def wait(api: Api, flight: Flight, deadline: float) -> Result:
-    if not await api.waiter.wait(flight.done, deadline):
+    if not await api.writer.wait(flight, deadline):
         api.writer.withdraw(flight)
     with api.router.lock:
         result = Result([_part_result(write) for write in flight.writes])

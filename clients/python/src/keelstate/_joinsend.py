@@ -75,7 +75,7 @@ class JoinBuffer:
         self.keys: dict[tuple[bytes, bytes | None], JoinKey] = {}
         self.width = 0  # how many keys are sent at once
         self.refused: list[JoinRefused] = []
-        self.turns = Turns(api.waiter)
+        self.turns = Turns(api.waiter, api.writer.renewed)
         self._api = api
 
     async def send_all(self) -> None:

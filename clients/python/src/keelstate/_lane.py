@@ -75,6 +75,8 @@ class Lane:
         self._broken = False
         self._route: Route | None = None  # of all attempts in flight
         self._progress = 0.0
+        # While a quota's rate slows the lane, each applied write gives the others a new timeout.
+        self.renewed = self._throttled_until = 0.0
 
     def add(self, write: Write) -> None:
         write.lane = self
@@ -133,6 +135,8 @@ class Lane:
             self._router.answered(route)
             write.token = result.token
             self._ramp += self._ramp > 0
+            if self._progress < self._throttled_until:
+                self.renewed = self._progress + self._router.connection.timeout
             self._decided(write, None, False)
         self.pump()
 
@@ -154,6 +158,7 @@ class Lane:
             write.maybe |= unknown
             if (why.reason, why.field) == ("overloaded", "quota"):
                 self._ramp = _RAMP_START
+                self._throttled_until = self._progress + self._router.connection.timeout
             self._break(route, why)
 
     def _break(self, route: Route, why: ErrorDetail) -> None:

@@ -20,6 +20,10 @@ T = TypeVar("T")
 _BLOCKING_CALLS = 64
 
 
+class Exact(float):
+    """A deadline that the caller has given for one call. Nothing renews it."""
+
+
 class Signal:
     """Happens once. Any thread may set it."""
 
@@ -159,11 +163,19 @@ class LoopWaiter(Waiter):
         self._threads.shutdown(wait=False)
 
 
+async def wait_renewed(waiter: Waiter, signal: Signal, deadline: float, renewed: Callable[[], float]) -> bool:
+    """Wait until the deadline, and then for as long as `renewed` gives a later one."""
+    while not await waiter.wait(signal, deadline):
+        if isinstance(deadline, Exact) or (deadline := renewed()) <= time.monotonic():
+            return False
+    return True
+
+
 class Turns:
     """A lock for both kinds of Waiter. It is granted in order of arrival."""
 
-    def __init__(self, waiter: Waiter) -> None:
-        self._waiter = waiter
+    def __init__(self, waiter: Waiter, renewed: Callable[[], float] = float) -> None:
+        self._waiter, self._renewed = waiter, renewed
         self._line: deque[Signal] = deque()
         self._lock = threading.Lock()
 
@@ -178,7 +190,7 @@ class Turns:
             with self._lock:
                 self._line.append(mine)
                 self._line[0].set()
-            if not await self._waiter.wait(mine, deadline):
+            if not await wait_renewed(self._waiter, mine, deadline, self._renewed):
                 raise Error("deadline", f"the timeout passed while waiting for {what}; call again")
             yield
         finally:

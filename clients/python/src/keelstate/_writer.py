@@ -11,7 +11,7 @@ from ._parts import DIVIDED, Content, Part, cut
 from ._router import Router
 from ._sessions import Session, Sessions
 from ._topology import Layout, Span
-from ._waiting import Signal, Turns, Waiter
+from ._waiting import Signal, Turns, Waiter, wait_renewed
 from .v1.common_pb2 import ErrorDetail
 
 _MAX_OPEN_BYTES = 64 << 20
@@ -49,7 +49,7 @@ class Writer:
 
     def __init__(self, router: Router, sessions: Sessions, waiter: Waiter) -> None:
         self._router, self._sessions, self._waiter = router, sessions, waiter
-        self._admission, self._opening = Turns(waiter), Turns(waiter)
+        self._admission, self._opening = Turns(waiter, self.renewed), Turns(waiter)
         # The router's lock guards the rest.
         self._session: Session | None = None
         self._lanes: dict[Span, Lane] = {}  # all are of the router's layout
@@ -63,6 +63,19 @@ class Writer:
     @property
     def busy(self) -> bool:
         return bool(self._flights)
+
+    def renewed(self) -> float:
+        """Return until when calls may wait for earlier writes that a quota's rate slows."""
+        with self._router.lock:
+            return max((lane.renewed for lane in self._lanes.values()), default=0.0)
+
+    async def wait(self, flight: Flight, deadline: float) -> bool:
+        """Say whether a batch is resolved in time."""
+        def renewed() -> float:
+            with self._router.lock:
+                return min((write.lane.renewed for write in flight.writes if write.lane), default=0.0)
+
+        return await wait_renewed(self._waiter, flight.done, deadline, renewed) or flight.done.is_set
 
     async def start(self, content: Content, era: Era, deadline: float) -> Flight:
         """Send a batch, once there is a session and room. If this raises, nothing was sent."""
@@ -79,7 +92,7 @@ class Writer:
                 room = self._room = Signal()
                 if flight := self._admit(parts, layout, era):
                     return flight
-                if self._full() and not await self._waiter.wait(room, deadline):
+                if self._full() and not await wait_renewed(self._waiter, room, deadline, self.renewed):
                     raise Error("deadline", "the timeout passed while too many earlier writes were open; "
                                 "check the cluster's status, or use a longer timeout")
 
@@ -141,7 +154,7 @@ class Writer:
                 write.lane and write.lane.span.lo < groups.stop and groups.start < write.lane.span.hi
                 for write in flight.writes)]
         for flight in flights:
-            if not await self._waiter.wait(flight.done, deadline):
+            if not await self.wait(flight, deadline):
                 raise Error("deadline", "the timeout passed while earlier writes were open; "
                             "check the cluster's status, and call again")
 
