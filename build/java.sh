@@ -11,3 +11,4 @@ has_jdk() {
 has_jdk || build/deps.sh default-jdk-headless
 has_jdk || { echo "java: the javac on the PATH is older than 17; put a newer JDK first" >&2; exit 1; }
 command -v mvn >/dev/null 2>&1 || build/deps.sh maven
+command -v openssl >/dev/null 2>&1 || build/deps.sh openssl # the tests make keys of other kinds

@@ -1,5 +1,6 @@
 package io.keelstate.client;
 
+import com.google.protobuf.ByteString;
 import java.time.Instant;
 import java.util.List;
 import java.util.OptionalInt;
@@ -32,9 +33,22 @@ public final class BranchedState<K> {
 
     /** Lists the branches and marks of one key, in all its namespaces, from one instant. */
     public CompletableFuture<List<Holder<K>>> holders(K key) {
+        return holders(key, ScanRequest.newBuilder());
+    }
+
+    /** Lists the branches and marks of one partition. A null namespace is the void one. */
+    public CompletableFuture<List<Holder<K>>> holders(K key, byte[] namespace) {
+        ScanRequest.Builder request = ScanRequest.newBuilder().setFilterNamespace(true);
+        if (namespace != null) {
+            request.getNamespaceBuilder().setValue(ByteString.copyFrom(namespace));
+        }
+        return holders(key, request);
+    }
+
+    private CompletableFuture<List<Holder<K>>> holders(K key, ScanRequest.Builder filter) {
         return Values.deferring(() -> {
             Cell cell = keyspace.cell(id, key, null);
-            ScanRequest request = ScanRequest.newBuilder().setState(id).setHolders(true).build();
+            ScanRequest request = filter.setState(id).setHolders(true).build();
             return keyspace.engine.scan(request, OptionalInt.of(cell.hash())).thenApply(items -> items.stream()
                     .filter(item -> item.getKey().equals(cell.key())).map(this::holder).toList());
         });

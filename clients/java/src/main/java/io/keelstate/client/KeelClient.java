@@ -106,6 +106,7 @@ public final class KeelClient implements AutoCloseable {
         private int leaseMillis = 60_000;
         private long timeoutMillis = 30_000;
         private long maxPendingBytes = 64 << 20;
+        private boolean waitsForRates;
 
         private Builder() {
         }
@@ -129,9 +130,18 @@ public final class KeelClient implements AutoCloseable {
             return this;
         }
 
-        /** How long each call retries before its future fails. The default is 30 s. */
+        /**
+         * How long each call retries before its future fails. The default is 30 s. While a quota's rate slows the
+         * writes to a shard, their time starts anew whenever one of them is applied.
+         */
         public Builder timeout(Duration timeout) {
             timeoutMillis = millis("timeout", timeout, Duration.ofMillis(1), Duration.ofDays(36_500));
+            return this;
+        }
+
+        /** Lets writes wait for a quota's rate however long that takes. Other failures still have the timeout. */
+        public Builder waitForRates() {
+            waitsForRates = true;
             return this;
         }
 
@@ -149,7 +159,8 @@ public final class KeelClient implements AutoCloseable {
             if (endpoints.isEmpty()) {
                 throw Limits.invalid("endpoints", "there are none; give the host:port of at least one node");
             }
-            return new KeelClient(new Settings(endpoints, tls, leaseMillis, timeoutMillis, maxPendingBytes));
+            return new KeelClient(new Settings(endpoints, tls, leaseMillis, timeoutMillis, maxPendingBytes,
+                    waitsForRates));
         }
 
         private static long millis(String field, Duration value, Duration least, Duration most) {

@@ -31,7 +31,8 @@ class OutageTest {
 
     @Test
     void badSettingsAreRefused() {
-        for (String bad : List.of("", "host", "host:0", "host:70000", "http://host:1", "::1:7401", "a_b:1", "me@host:1", "host:1/x")) {
+        for (String bad : List.of("", "host", "host:0", "host:70000", "http://host:1", "::1:7401", "a b:1", "me@host:1",
+                "host:1/x")) {
             refuses("invalid_argument", "host:port", () -> KeelClient.builder().endpoints(List.of(bad)));
         }
         KeelClient.builder().endpoints(List.of("[::1]:7401", "localhost:7401")).build().close();

@@ -7,6 +7,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import io.keelstate.client.testing.LocalCluster;
 import java.io.IOException;
 import java.io.InputStream;
+import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.nio.file.StandardCopyOption;
@@ -86,6 +87,48 @@ class SecurityTest {
                     () -> IntStream.range(0, 10).mapToObj(i -> (i == 5 ? lost : kept).get("k")).toList());
             fails("permission_denied", "lost", reads.get(5));
             IntStream.range(0, 10).filter(i -> i != 5).forEach(i -> assertEquals(2, reads.get(i).join()));
+        }
+    }
+
+    private static void openssl(Path dir, String line) throws Exception {
+        Process process = new ProcessBuilder(("openssl " + line).split(" ")).directory(dir.toFile())
+                .redirectErrorStream(true).start();
+        String output = new String(process.getInputStream().readAllBytes(), StandardCharsets.UTF_8);
+        assertEquals(0, process.waitFor(), output);
+    }
+
+    @Test
+    void keysOfOtherToolsWork(@TempDir Path dir) throws Exception {
+        Path model = cluster.clientCertificate("model", "--admin");
+        copy(model, dir, "ca.crt");
+        for (String making : List.of("ecparam -name secp384r1 -genkey -out tls.key",
+                "genrsa -traditional -out tls.key 2048", "genpkey -algorithm ed25519 -out tls.key")) {
+            openssl(dir, making);
+            openssl(dir, "x509 -x509toreq -in " + model.resolve("tls.crt")
+                    + " -key tls.key -copy_extensions copy -out csr");
+            openssl(dir, "x509 -req -in csr -copy_extensions copy -CA ca.crt -CAkey "
+                    + model.resolveSibling("ca.key") + " -out tls.crt");
+            try (KeelClient client = connect(dir)) {
+                declare(client, "keys").join().set("k", 1L).join();
+            }
+        }
+        openssl(dir, "genpkey -algorithm ed25519 -aes128 -pass pass:secret -out tls.key");
+        refuses("unauthenticated", "is encrypted", () -> connect(dir));
+    }
+
+    /** The test's JVM resolves these names by src/test/resources/hosts. */
+    @Test
+    void hostNamesMayHaveUnderscores() {
+        String plainPort = LocalCluster.shared().endpoints().get(0).replaceAll(".*:", ":");
+        try (KeelClient client = Support.builder(List.of("keel_node_1" + plainPort)).build()) {
+            declare(client, "underscores").join().set("k", 1L).join();
+        }
+        Path certificates = cluster.clientCertificate("underscores", "--admin");
+        String port = cluster.endpoints().get(0).replaceAll(".*:", ":");
+        try (KeelClient named = Support.builder(List.of("keel_node_1" + port)).tls(certificates).build();
+                KeelClient other = Support.builder(List.of("keel_node_2" + port)).tls(certificates).build()) {
+            declare(named, "underscores").join().set("k", 1L).join();
+            fails("unauthenticated", "does not name keel_node_2", other.cluster());
         }
     }
 

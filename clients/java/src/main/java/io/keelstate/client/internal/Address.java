@@ -8,20 +8,38 @@ public record Address(String host, int port) {
     public static Address parse(String text) {
         Address address = tryParse(Limits.present("endpoints", text));
         if (address == null) {
-            throw Limits.invalid("endpoints", "\"" + text + "\" is not host:port; give one such as 127.0.0.1:7401 or [::1]:7401, "
-                    + "with a host name that has no '_'");
+            throw Limits.invalid("endpoints",
+                    "\"" + text + "\" is not host:port; give one such as 127.0.0.1:7401 or [::1]:7401");
         }
         return address;
     }
 
-    /** Returns null for what gRPC cannot dial. */
+    /** Returns null for what cannot be dialled. */
     static Address tryParse(String text) {
         try {
-            URI uri = new URI("//" + text);
-            boolean plain = text.equals(uri.getHost() + ":" + uri.getPort()) && uri.getPort() > 0 && uri.getPort() <= 65535;
-            return plain ? new Address(uri.getHost().replaceAll("[\\[\\]]", ""), uri.getPort()) : null;
+            String standard = withoutUnderscores(text);
+            URI uri = new URI("//" + standard);
+            int port = uri.getPort();
+            if (!standard.equals(uri.getHost() + ":" + port) || port <= 0 || port > 65535) {
+                return null;
+            }
+            return new Address(text.substring(0, uri.getHost().length()).replaceAll("[\\[\\]]", ""), port);
         } catch (URISyntaxException e) {
             return null;
         }
+    }
+
+    /** Whether gRPC and the JDK's TLS accept the host. They refuse the '_' in names such as Docker Compose gives. */
+    boolean isStandard() {
+        return host.indexOf('_') < 0;
+    }
+
+    /** What stands for the host where it must be standard. */
+    String standardHost() {
+        return withoutUnderscores(host);
+    }
+
+    private static String withoutUnderscores(String text) {
+        return text.replace('_', 'x');
     }
 }

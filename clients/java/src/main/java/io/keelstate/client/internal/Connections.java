@@ -39,18 +39,21 @@ final class Connections {
     }
 
     private final class Connection {
-        final SslContext tls = certificates == null ? null : certificates.current();
+        final Address address;
+        final SslContext tls;
         final ManagedChannel channel;
         final long created = Loop.now();
         boolean distrusted;
 
         Connection(Address address) {
+            this.address = address;
+            tls = certificates == null ? null : certificates.current(address);
             channel = dial(address, tls);
         }
 
         boolean worn() {
             ConnectivityState state = channel.getState(false);
-            if (tls != null && state != ConnectivityState.READY && tls != certificates.current()) {
+            if (tls != null && state != ConnectivityState.READY && tls != certificates.current(address)) {
                 return true; // it would connect again with the certificate from before a renewal
             }
             return Loop.now() - created >= REDIAL_MILLIS && (distrusted || state == ConnectivityState.TRANSIENT_FAILURE);
@@ -142,7 +145,8 @@ final class Connections {
     }
 
     private ManagedChannel dial(Address address, SslContext tls) {
-        NettyChannelBuilder builder = NettyChannelBuilder.forAddress(address.host(), address.port())
+        NettyChannelBuilder builder = (address.isStandard()
+                ? NettyChannelBuilder.forAddress(address.host(), address.port()) : UnderscoreHost.channel(address))
                 .executor(loop)
                 .proxyDetector(node -> null) // the JVM's proxy is for other traffic, such as that to S3
                 .disableRetry()

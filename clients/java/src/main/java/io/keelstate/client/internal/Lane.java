@@ -31,6 +31,7 @@ final class Lane {
     private static final Set<String> UNRECORDED = Set.of("permission_denied", "undeclared_state", "rolled_back");
 
     final Shard shard;
+    final Throttling throttling;
     private final Session session;
     private final Network network;
     private final Pacer pacer;
@@ -46,7 +47,8 @@ final class Lane {
     private boolean ended;
     private boolean withdrawn;
 
-    Lane(Session session, Network network, Shard shard) {
+    Lane(Session session, Network network, Shard shard, Throttling throttling) {
+        this.throttling = throttling;
         this.session = session;
         this.network = network;
         this.shard = shard;
@@ -204,6 +206,7 @@ final class Lane {
                 refused(part, from, Failure.of(result.getError(), from.address()), result.getReplayed());
             } else {
                 pacer.answered(from);
+                throttling.applied(progress);
                 session.resolve(part, null);
             }
         }
@@ -234,6 +237,7 @@ final class Lane {
     private void retry(Part part, Route from, Failure failure) {
         part.maybe |= failure.outcome() != Outcome.NOT_APPLIED;
         pacer.failed(from, failure);
+        throttling.refused(failure, Loop.now());
         broken = true;
         if (pacer.hopeless(from, failure)) {
             List<Part> all = new ArrayList<>(window);

@@ -68,6 +68,7 @@ final class Part {
         }
         for (Part next : pieces.values()) {
             next.number = number;
+            next.lane = lane;
             next.maybe = maybe;
             next.gate = gate;
             next.piece = true;

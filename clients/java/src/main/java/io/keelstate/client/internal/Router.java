@@ -38,7 +38,7 @@ final class Router {
     record Route(Shard shard, long incarnation, String node, String address) {
         Failure unreachable() {
             return Failure.transientOne("unavailable", Outcome.NOT_APPLIED, "node " + node + " of shard " + shard.id()
-                    + " has no address that the client can dial; see keelctl node list, and use host names without '_'");
+                    + " has no address that the client can dial; see keelctl node list");
         }
     }
 

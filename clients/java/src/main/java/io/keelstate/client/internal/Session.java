@@ -21,13 +21,15 @@ final class Session {
     final long incarnation;
     private final long lease;
     private final Network network;
+    private final Settings settings;
     private final Consumer<WriteCall> decided;
     private final Map<Long, Lane> lanes = new HashMap<>();
     private long lastNumber;
     private boolean ended;
 
     /** {@code decided} gets each call once all its parts are resolved. */
-    Session(long id, long incarnation, long lease, Network network, Consumer<WriteCall> decided) {
+    Session(long id, long incarnation, long lease, Network network, Settings settings, Consumer<WriteCall> decided) {
+        this.settings = settings;
         this.id = id;
         this.incarnation = incarnation;
         this.lease = lease;
@@ -87,7 +89,11 @@ final class Session {
             }
         }
         moved.sort(Comparator.comparingLong(part -> part.number));
-        moved.forEach(part -> lane(map.ofGroup(part.lo)).add(part));
+        for (Part part : moved) {
+            Lane lane = lane(map.ofGroup(part.lo));
+            lane.throttling.inherit(part.lane.throttling);
+            lane.add(part);
+        }
         lanes.values().forEach(Lane::advance);
     }
 
@@ -116,7 +122,7 @@ final class Session {
     }
 
     private Lane lane(Shard shard) {
-        return lanes.computeIfAbsent(shard.id(), key -> new Lane(this, network, shard));
+        return lanes.computeIfAbsent(shard.id(), key -> new Lane(this, network, shard, new Throttling(settings)));
     }
 
     private void keepAlive() {

@@ -68,7 +68,9 @@ final class Writes {
             if (call.deadline > now) {
                 break;
             }
-            expired.add(call);
+            if (!call.open.stream().allMatch(part -> part.lane.throttling.excuses(now))) {
+                expired.add(call);
+            }
         }
         expired.forEach(this::expire);
         if (session != null) {
@@ -132,7 +134,8 @@ final class Writes {
                     return;
                 }
                 opening = false;
-                session = new Session(opened.getId(), topology.getIncarnation(), opened.getLeaseMs(), network, this::decided);
+                session = new Session(opened.getId(), topology.getIncarnation(), opened.getLeaseMs(), network, settings,
+                        this::decided);
                 mapChanged(network.router.map());
                 dispatch();
             });

@@ -170,7 +170,7 @@ public final class LocalCluster implements AutoCloseable {
         try {
             if (tls) {
                 certs("init");
-                nodes.forEach(node -> certs("node", node.id));
+                nodes.forEach(node -> certs("node", node.id, "--hosts", "localhost,127.0.0.1,::1,keel_node_1"));
                 clientCertificate("root", "--admin");
             }
             found(initFlags);

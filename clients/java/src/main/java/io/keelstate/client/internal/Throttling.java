@@ -1,0 +1,53 @@
+package io.keelstate.client.internal;
+
+import org.slf4j.Logger;
+import org.slf4j.LoggerFactory;
+
+/** Keeps the writes of one lane from timing out while only a quota's rate holds them back. */
+final class Throttling {
+    private static final Logger LOG = LoggerFactory.getLogger(Throttling.class);
+    private static final long LOG_MILLIS = 600_000;
+    /** A node asks for a retry within a second, and the timeout may be shorter than that. */
+    private static final long RETRY_MILLIS = 2000;
+
+    private final Settings settings;
+    private long throttledUntil = Long.MIN_VALUE;
+    private long renewedUntil = Long.MIN_VALUE;
+    private long quietUntil = Long.MIN_VALUE;
+
+    Throttling(Settings settings) {
+        this.settings = settings;
+    }
+
+    void refused(Failure failure, long now) {
+        if (!failure.is("overloaded") || !failure.field().equals("quota")) {
+            return;
+        }
+        throttledUntil = now + RETRY_MILLIS + settings.timeoutMillis();
+        if (settings.waitsForRates()) {
+            renewedUntil = throttledUntil;
+        }
+        if (now >= quietUntil) {
+            quietUntil = now + LOG_MILLIS;
+            LOG.warn("A quota slows writes: {}", failure.text());
+        }
+    }
+
+    void applied(long now) {
+        if (now < throttledUntil) {
+            renewedUntil = Math.max(renewedUntil, now + settings.timeoutMillis());
+        }
+    }
+
+    /** Whether writes may wait beyond their deadlines. */
+    boolean excuses(long now) {
+        return now < renewedUntil;
+    }
+
+    /** Continues for a lane that a split or merge has ended. */
+    void inherit(Throttling from) {
+        throttledUntil = Math.max(throttledUntil, from.throttledUntil);
+        renewedUntil = Math.max(renewedUntil, from.renewedUntil);
+        quietUntil = Math.max(quietUntil, from.quietUntil);
+    }
+}
