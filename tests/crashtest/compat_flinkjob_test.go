@@ -67,6 +67,7 @@ type flinkJob struct {
 	process *procs.Process
 	in      io.Writer
 	out     *bufio.Scanner
+	log     string
 	// operators are those of the running job that have every kind of state.
 	operators []string
 }
@@ -89,7 +90,7 @@ func newFlinkJob(node operator, jar string) *flinkJob {
 			t.Logf("the end of the log of Flink with %s:\n%s", jar, procs.Tail(log, 6000))
 		}
 	})
-	j := &flinkJob{t: t, node: node, process: process, in: in, out: bufio.NewScanner(out)}
+	j := &flinkJob{t: t, node: node, process: process, in: in, out: bufio.NewScanner(out), log: log}
 	j.out.Buffer(nil, 1<<20)
 	return j
 }

@@ -122,6 +122,9 @@ func TestFlinkCompatNewJarWithOldNode(t *testing.T) {
 		o.healthy()
 		snapshots := []string{j.checkpoint(), j.savepoint("NATIVE")}
 		j.finish(3)
+		if log, err := os.ReadFile(j.log); err != nil || strings.Count(string(log), "takes no resume points") != 2 {
+			t.Errorf("each of the two jobs should say once what it lacks: %v\n%s", err, log)
+		}
 
 		for _, job := range []*flinkJob{j, newFlinkJob(o, builtJar(b))} {
 			for _, from := range snapshots {

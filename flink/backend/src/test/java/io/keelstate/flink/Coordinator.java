@@ -24,6 +24,7 @@ import org.apache.flink.runtime.state.CheckpointStorageLocation;
 import org.apache.flink.runtime.state.CompletedCheckpointStorageLocation;
 import org.apache.flink.runtime.state.StateBackend;
 import org.apache.flink.runtime.state.StateBackendLoader;
+import org.apache.flink.runtime.state.memory.MemCheckpointStreamFactory;
 import org.apache.flink.util.InstantiationUtil;
 
 /** Takes the steps of a checkpoint one by one, as Flink's coordinator does, for a job with one subtask. */
@@ -39,6 +40,22 @@ final class Coordinator {
         storage = CheckpointStorageLoader.load(null, backend, rig.config, new Configuration(), rig.classLoader, null)
                 .createCheckpointStorage(job);
         storage.initializeBaseLocationsForCheckpoint();
+    }
+
+    /** Has the task make its mark, and then gives the checkpoint up as if the task had died before it reported. */
+    void aborted(long id, AbstractKeyedStateBackend<?> backend, boolean markFirst) throws Exception {
+        CheckpointStorageLocation location = storage.initializeLocationForCheckpoint(id);
+        if (markFirst) {
+            unreported(id, backend);
+        }
+        location.disposeOnFailure();
+    }
+
+    static void unreported(long id, AbstractKeyedStateBackend<?> backend) throws Exception {
+        var snapshot = backend.snapshot(id, 0, new MemCheckpointStreamFactory(1 << 20),
+                CheckpointOptions.forCheckpointWithDefaultLocation());
+        snapshot.run();
+        snapshot.get();
     }
 
     /** Writes the metadata. The task does not hear of it. */

@@ -72,6 +72,23 @@ class NeighboursTest {
         }
     }
 
+    // F81
+    @Test
+    void jobFarAboveItsRateIsSlowedAndCompletesItsCheckpoint() throws Exception {
+        try (Rig rig = rig("slowed")) {
+            rig.config.set(KeelstateOptions.TIMEOUT, Duration.ofSeconds(5));
+            cluster.keelctl("quota", "set", "slowed", "--mutations-per-second", "600");
+            var backend = rig.open();
+            int rows = 9000;
+            for (int i = 0; i < rows; i++) {
+                state(backend, MAP).put(i, new byte[1]);
+            }
+            KeyedStateHandle handle = checkpoint(backend);
+            cluster.keelctl("quota", "set", "slowed", "--mutations-per-second", "none");
+            assertThat(state(rig.open(handle), MAP).keys()).hasSize(rows);
+        }
+    }
+
     // F82
     @Test
     void jobAtItsCapStartsTakesASavepointAndFreesItsSpace(@TempDir Path dir) throws Exception {
@@ -94,6 +111,28 @@ class NeighboursTest {
                     .doesNotContain("is at its cap"));
             state(backend, MAP).put(1, new byte[1]);
             checkpoint(backend);
+        }
+    }
+
+    @Test
+    void marksOfAbortedCheckpointsAreReleasedInTheOwnRunOnly(@TempDir Path dir) throws Exception {
+        try (Rig rig = rig("aborted")) {
+            rig.job = new JobID();
+            rig.config.set(CheckpointingOptions.CHECKPOINTS_DIRECTORY, dir.toUri().toString());
+            Coordinator.unreported(3, filled(rig, 1)); // an earlier run under the same id has retained it
+            String retained = rig.stored.marks().keySet().iterator().next();
+
+            var backend = filled(rig, 1);
+            Coordinator coordinator = new Coordinator(rig);
+            coordinator.aborted(1, backend, true);
+            coordinator.complete(2, backend);
+            coordinator.aborted(3, backend, false);
+            Await.until(() -> assertThat(rig.stored.marks()).hasSize(2));
+            Coordinator.unreported(3, backend); // it arrives late
+            Coordinator.unreported(4, backend); // it is pending
+            Await.until(() -> assertThat(rig.stored.marks().values()).map(label -> label.replaceAll(".* ", ""))
+                    .containsExactlyInAnyOrder("3", "2", "4"));
+            assertThat(rig.stored.marks()).containsKey(retained);
         }
     }
 

@@ -22,6 +22,7 @@ import java.util.Random;
 import java.util.function.Supplier;
 import java.util.stream.IntStream;
 import org.apache.flink.api.common.JobID;
+import org.apache.flink.api.common.state.StateTtlConfig;
 import org.apache.flink.api.common.state.ValueStateDescriptor;
 import org.apache.flink.api.common.typeinfo.Types;
 import org.apache.flink.configuration.CheckpointingOptions;
@@ -54,6 +55,7 @@ import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 
@@ -165,6 +167,39 @@ class ResumePointTest {
         });
         assertThat(points.pinned(rig.job, application)).hasSize(1);
         assertThat(valueAt(points.newest(rig.job))).isEqualTo(2);
+    }
+
+    @Test
+    @Tag("slow")
+    void pointKeepsItsValuesAndTheirAgesThroughAMillionChanges() throws Exception {
+        ValueStateDescriptor<Integer> expiring = new ValueStateDescriptor<>("expiring", Types.INT);
+        expiring.enableTimeToLive(StateTtlConfig.newBuilder(Duration.ofMillis(100)).build());
+        rig.config.set(KeelstateOptions.RESUME_POINTS_INTERVAL, Duration.ofDays(1));
+        Coordinator flink = new Coordinator(rig);
+        var backend = rig.open();
+        int keys = 50_000;
+        for (int round = 0; round <= 20; round++) {
+            for (int key = 0; key < keys; key++) {
+                backend.setCurrentKey(key);
+                rig.now.set(1000L * round + key % 2 * 50);
+                state(backend, expiring).update(round + key);
+            }
+            if (round == 0) {
+                flink.complete(1, backend);
+            } else {
+                Rig.checkpoint(backend).discardState();
+            }
+        }
+        String point = points.newest(rig.job);
+        rig.disposeBackends();
+
+        rig.job = new JobID();
+        rig.now.set(120);
+        var restored = rig.open(new Coordinator(rig).resolve(point).getManagedKeyedState().iterator().next());
+        for (int key = 0; key < keys; key++) {
+            restored.setCurrentKey(key);
+            assertThat(state(restored, expiring).value()).isEqualTo(key % 2 == 0 ? null : key);
+        }
     }
 
     // RP4

@@ -230,8 +230,9 @@ public final class KeyedStore<K> implements AutoCloseable {
             return DoneFuture.of(SnapshotResult.empty());
         }
         byte[] keySerializer = Manifest.describe(keys);
+        String graph = Labels.graphOf(task.getEnv().getExecutionId().toString());
         record Cut(Branches.Pending mark, long sequence) {}
-        Cut cut = cache.flushAnd(sequence -> new Cut(branches.mark("checkpoint " + id), sequence));
+        Cut cut = cache.flushAnd(sequence -> new Cut(branches.mark(graph, Labels.ofCheckpoint(id)), sequence));
         Manifest manifest = new Manifest(cut.mark.marked(), cut.sequence, keySerializer, schemas);
         publish(id, task.getKeyGroupRange(), manifest.encode());
         return Checkpoint.of(id, origin, manifest, cut.mark.stored(), branches, streams, snapshots);

@@ -18,7 +18,7 @@ public final class Cache {
     final RowStore store;
     final CachedRows rows;
     final Executor upkeep;
-    private final WriteBacks writeBacks = new WriteBacks();
+    private final WriteBacks writeBacks = new WriteBacks(System::nanoTime);
     private final MemoryPool.Share memory;
     private final long writeBufferBytes;
     private final Surveyor surveyor = new Surveyor(this);
@@ -200,8 +200,9 @@ public final class Cache {
     void makeRoom() {
         Blocks blocks = rows.blocks;
         long limit = memory.limit();
+        long buffer = Math.min(Math.min(writeBufferBytes, limit / 8), writeBacks.budget());
         // Dirty blocks cannot be evicted, so a cache that is nearly full starts writing them early.
-        if (blocks.dirtyRowBytes > Math.min(writeBufferBytes, limit / 8) || blocks.dirtyBlockBytes > limit / 4 && needed() > limit - limit / 8) {
+        if (blocks.dirtyRowBytes > buffer || blocks.dirtyBlockBytes > limit / 4 && needed() > limit - limit / 8) {
             writeBacks.awaitBeyond(Math.max(0, writeBacks.nextNumber() - 2)); // one at a time
             flush();
         }

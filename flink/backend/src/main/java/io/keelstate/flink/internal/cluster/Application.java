@@ -3,10 +3,12 @@ package io.keelstate.flink.internal.cluster;
 import io.keelstate.client.BranchedState;
 import io.keelstate.client.ClusterInfo;
 import io.keelstate.client.Codecs;
+import io.keelstate.client.Holder;
 import io.keelstate.client.KeyGroups;
 import io.keelstate.client.Keyspace;
 import io.keelstate.client.Partition;
 import java.nio.ByteBuffer;
+import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
@@ -36,11 +38,23 @@ public record Application(ClusterInfo cluster, BranchedState<Integer> state) {
         }));
     }
 
-    /** Flink's key groups are spread evenly and in order over the cluster's, so a subtask talks to few shards. */
     public Partition partition(Placement placement, int group) {
-        int[] keys = KEYS.computeIfAbsent(cluster.keyGroups(), KeyGroups::int32KeyPerGroup);
         Placement.Lineage lineage = placement.lineage(group);
-        byte[] namespace = ByteBuffer.allocate(Long.BYTES + Short.BYTES).putLong(lineage.id()).putShort((short) group).array();
-        return state.partition(keys[group * keys.length / lineage.maxParallelism() % keys.length], namespace);
+        return state.partition(key(lineage, group), namespace(lineage, group));
+    }
+
+    /** The branches and marks of one of a job's key groups. */
+    public CompletableFuture<List<Holder<Integer>>> holders(Placement.Lineage lineage, int group) {
+        return state.holders(key(lineage, group), namespace(lineage, group));
+    }
+
+    /** Flink's key groups are spread evenly and in order over the cluster's, so a subtask talks to few shards. */
+    private int key(Placement.Lineage lineage, int group) {
+        int[] keys = KEYS.computeIfAbsent(cluster.keyGroups(), KeyGroups::int32KeyPerGroup);
+        return keys[group * keys.length / lineage.maxParallelism() % keys.length];
+    }
+
+    private static byte[] namespace(Placement.Lineage lineage, int group) {
+        return ByteBuffer.allocate(Long.BYTES + Short.BYTES).putLong(lineage.id()).putShort((short) group).array();
     }
 }

@@ -177,8 +177,8 @@ public final class Branches implements RowStore, AutoCloseable {
     }
 
     /** Marks all writes so far. The cluster refuses that if it lacks one of them. */
-    public synchronized Pending mark(String what) {
-        Mark mark = new Mark(application.cluster().id(), Labels.newId(), placement);
+    public synchronized Pending mark(String graph, String what) {
+        Mark mark = new Mark(application.cluster().id(), Labels.newMarkId(graph), placement);
         SortedMap<Integer, Map<ByteBuffer, Integer>> groups = new TreeMap<>();
         branches.forEach((group, branch) -> groups.put(group, Map.copyOf(branch.large)));
         List<Mutation> calls = each(branch -> branch.partition.mark(id, mark.id(), label + ", " + what, branch.writes));

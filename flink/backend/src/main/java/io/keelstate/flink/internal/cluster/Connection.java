@@ -65,7 +65,8 @@ public final class Connection implements AutoCloseable {
 
     private static KeelClient connect(Target target) {
         try {
-            KeelClient.Builder builder = KeelClient.builder().endpoints(target.endpoints()).timeout(target.timeout());
+            KeelClient.Builder builder = KeelClient.builder().endpoints(target.endpoints()).timeout(target.timeout())
+                    .waitForRates();
             target.tlsDir().map(Path::of).ifPresent(builder::tls);
             return builder.build();
         } catch (RuntimeException e) {

@@ -35,6 +35,10 @@ public final class Homes {
         return ANSWERED.getOrDefault(target, Set.of()).contains(cluster);
     }
 
+    static synchronized List<Target> answeredBy(String cluster) {
+        return ANSWERED.keySet().stream().filter(target -> hasAnswered(target, cluster)).toList();
+    }
+
     /** Returns the targets that were configured for a keyspace, or all others, the newest first. */
     static synchronized List<Target> targets(String keyspace, boolean configured) {
         List<Target> found = new ArrayList<>();

@@ -72,7 +72,9 @@ final class Releases {
         return released.thenCompose(done -> {
             if (done) {
                 return CompletableFuture.completedFuture(null);
-            } else if (!replaced.isEmpty()) { // the job has continued on a cluster that was restored in its place
+            } else if (!replaced.isEmpty() && replaced.containsAll(Homes.answeredBy(place.cluster))) {
+                // Every way to the cluster now leads to one that was restored in its place, where the job has
+                // continued.
                 return at(replaced.get(0), mark, cluster -> true).thenAccept(always -> {});
             }
             return CompletableFuture.failedFuture(!failures.isEmpty() ? failures.get(0)

@@ -16,12 +16,13 @@ import org.apache.flink.runtime.state.CheckpointStreamFactory;
 import org.apache.flink.runtime.state.CompletedCheckpointStorageLocation;
 
 /**
- * The job's own checkpoint storage, which also takes and resolves resume points. Tasks get one too, and use only what
- * it passes on.
+ * The job's own checkpoint storage, which also takes and resolves resume points and cleans up after aborted
+ * checkpoints. Tasks get one too, and use only what it passes on.
  */
 public final class ResumingStorage implements CheckpointStorageAccess {
     private final CheckpointStorageAccess storage;
     private final Resolver resolver;
+    private final AbortedCheckpoints aborted;
     /** Null if the job takes no points. */
     @Nullable
     private final Schedule schedule;
@@ -30,6 +31,7 @@ public final class ResumingStorage implements CheckpointStorageAccess {
         this.storage = storage;
         Taker taker = new Taker(job, settings, policy);
         resolver = new Resolver(job, settings, policy, taker);
+        aborted = new AbortedCheckpoints(job, settings);
         schedule = policy.keep() == 0 ? null : new Schedule(job, settings, policy.interval(), taker);
     }
 
@@ -49,11 +51,15 @@ public final class ResumingStorage implements CheckpointStorageAccess {
 
     @Override
     public CheckpointStorageLocation initializeLocationForCheckpoint(long checkpointId) throws IOException {
-        if (schedule == null) {
-            return storage.initializeLocationForCheckpoint(checkpointId);
+        if (schedule != null) {
+            schedule.beforeCheckpoint();
         }
-        schedule.beforeCheckpoint();
-        return new WatchedLocation(storage.initializeLocationForCheckpoint(checkpointId), schedule::finalized);
+        return new WatchedLocation(storage.initializeLocationForCheckpoint(checkpointId), finalized -> {
+            aborted.finalized(finalized);
+            if (schedule != null) {
+                schedule.finalized(finalized);
+            }
+        }, () -> aborted.add(checkpointId));
     }
 
     @Override

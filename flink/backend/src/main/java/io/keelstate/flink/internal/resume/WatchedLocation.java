@@ -11,9 +11,9 @@ import org.apache.flink.runtime.state.CheckpointedStateScope;
 import org.apache.flink.runtime.state.CompletedCheckpointStorageLocation;
 import org.apache.flink.runtime.state.StreamStateHandle;
 
-/** The location of one checkpoint, which reports when Flink has written the metadata. */
-record WatchedLocation(CheckpointStorageLocation location, Consumer<CompletedCheckpointStorageLocation> finalized)
-        implements CheckpointStorageLocation {
+/** The location of one checkpoint, which reports when Flink has written the metadata or has given it up. */
+record WatchedLocation(CheckpointStorageLocation location, Consumer<CompletedCheckpointStorageLocation> finalized,
+        Runnable aborted) implements CheckpointStorageLocation {
     @Override
     public CheckpointMetadataOutputStream createMetadataOutputStream() throws IOException {
         CheckpointMetadataOutputStream out = location.createMetadataOutputStream();
@@ -59,6 +59,7 @@ record WatchedLocation(CheckpointStorageLocation location, Consumer<CompletedChe
 
     @Override
     public void disposeOnFailure() throws IOException {
+        aborted.run();
         location.disposeOnFailure();
     }
 
