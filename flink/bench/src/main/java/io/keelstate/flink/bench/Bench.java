@@ -16,7 +16,8 @@ import org.apache.flink.util.FileUtils;
 
 /** make bench-flink: runs the trials of each part in turns, round after round, and prints the medians. See docs/benchmarks.md. */
 public final class Bench {
-    private static final List<String> PARTS = List.of("scale", "nexmark", "large", "sql", "disk");
+    private static final List<String> PARTS = List.of("scale", "nexmark", "large", "sql", "disk", "points",
+            "neighbours");
     private static final List<String> BACKENDS = List.of("keelstate", "rocksdb", "forst");
     private static final List<String> QUERIES = List.of("q4", "q5", "q9", "q11");
     /** Stands for Keelstate with the backend's classes of another version. */
@@ -61,6 +62,8 @@ public final class Bench {
                 case "nexmark" -> bench.queries("nexmark", "Nexmark", QUERIES);
                 case "sql" -> bench.queries("sql", "Async SQL at ten times the cache", List.of("join", "aggregation"));
                 case "large" -> bench.large();
+                case "points" -> bench.points();
+                case "neighbours" -> bench.neighbours();
                 default -> bench.disk();
             }
         }
@@ -119,6 +122,29 @@ public final class Bench {
                 String key = trial + " " + what;
                 row(size, what, median(key + 1), median(key + 2), median(key + 3), median(trial + " rate"));
             }
+        }
+    }
+
+    private void points() throws IOException, InterruptedException {
+        String trial = "points keelstate 50";
+        run(List.of(trial));
+        heading("Resume points", "what", "without", "with", "ratio");
+        for (String what : List.of("Rate", "Time", "Tables")) {
+            double without = median(trial + " without" + what);
+            double with = median(trial + " with" + what);
+            row(Map.of("Rate", "records/s", "Time", "checkpoint, ms", "Tables", "a node's tables, times the state")
+                    .get(what), without, with, with / without);
+        }
+    }
+
+    private void neighbours() throws IOException, InterruptedException {
+        String trial = "neighbours keelstate 50";
+        run(List.of(trial));
+        heading("Checkpoints beside a job at its quota", "the neighbour is at its", "checkpoints", "against alone",
+                "the neighbour's own");
+        for (String limit : List.of("rate", "cap")) {
+            row(limit, median(trial + " " + limit), median(trial + " " + limit) / median(trial + " alone"),
+                    median(trial + " " + limit + "Own"));
         }
     }
 
