@@ -106,7 +106,7 @@ public final class KeelClient implements AutoCloseable {
         private int leaseMillis = 60_000;
         private long timeoutMillis = 30_000;
         private long maxPendingBytes = 64 << 20;
-        private boolean waitsForRates;
+        private boolean waitsForQuotas;
 
         private Builder() {
         }
@@ -139,9 +139,13 @@ public final class KeelClient implements AutoCloseable {
             return this;
         }
 
-        /** Lets writes wait for a quota's rate however long that takes. Other failures still have the timeout. */
-        public Builder waitForRates() {
-            waitsForRates = true;
+        /**
+         * Lets writes wait for a quota's rate however long that takes, and for a cap to lift until the timeout. Later
+         * writes to the shard wait behind them, so cancelling the future of {@link KeelClient#write} then takes back
+         * what cannot have been applied.
+         */
+        public Builder waitForQuotas() {
+            waitsForQuotas = true;
             return this;
         }
 
@@ -160,7 +164,7 @@ public final class KeelClient implements AutoCloseable {
                 throw Limits.invalid("endpoints", "there are none; give the host:port of at least one node");
             }
             return new KeelClient(new Settings(endpoints, tls, leaseMillis, timeoutMillis, maxPendingBytes,
-                    waitsForRates));
+                    waitsForQuotas));
         }
 
         private static long millis(String field, Duration value, Duration least, Duration most) {

@@ -34,8 +34,21 @@ class QuotaTest {
     }
 
     @Test
+    void aCapFailsAWriteAtOnceAndLetsTheRemovalThrough() {
+        LocalCluster.shared().keelctl("quota", "set", "capped", "--stored-bytes", "1B");
+        try (KeelClient client = builder().timeout(Duration.ofHours(1)).build()) {
+            ListState<Integer, Integer> list =
+                    client.keyspace("capped", Codecs.INT32).declareList("list", Codecs.INT32).join();
+            Support.await("the cap to hold", () -> list.add(0, 1).handle((none, thrown) -> thrown != null).join());
+            assertEquals(Outcome.NOT_APPLIED, fails("quota_exceeded", "its cap is 1", list.add(0, 2)).outcome());
+            list.update(0, List.of()).join();
+            assertEquals(List.of(), list.get(0).join());
+        }
+    }
+
+    @Test
     void aLongDebtFailsOnlyAClientThatDoesNotWaitForRates() {
-        try (KeelClient hasty = builder().build(); KeelClient patient = builder().waitForRates().build()) {
+        try (KeelClient hasty = builder().build(); KeelClient patient = builder().waitForQuotas().build()) {
             ListState<Integer, Integer> list = limited(hasty, "indebted");
             list.addAll(0, Collections.nCopies(100_000, 0)).join();
             CompletableFuture<Void> waiting = limited(patient, "indebted").add(0, 1);

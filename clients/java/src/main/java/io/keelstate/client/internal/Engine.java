@@ -82,6 +82,12 @@ public final class Engine {
         boolean taken = submit(call.future, empty ? () -> call.future.complete(null) : () -> writes.write(call));
         if (empty || !taken) {
             room.give(call.bytes);
+        } else if (settings.waitsForQuotas()) {
+            call.future.whenComplete((nothing, failure) -> {
+                if (call.future.isCancelled()) {
+                    submit(call.future, () -> writes.cancelled(call));
+                }
+            });
         }
         return call.future;
     }

@@ -28,7 +28,8 @@ final class Lane {
             "wrong_kind", "out_of_range", "conflict", "not_found", "unsupported", "rolled_back", "session_forgotten_number",
             "permission_denied");
     /** These are given without a look at the session's record, so an earlier attempt may have been applied. */
-    private static final Set<String> UNRECORDED = Set.of("permission_denied", "undeclared_state", "rolled_back");
+    private static final Set<String> UNRECORDED = Set.of("permission_denied", "undeclared_state", "rolled_back",
+            "quota_exceeded");
 
     final Shard shard;
     final Throttling throttling;
@@ -219,7 +220,7 @@ final class Lane {
         } else if (failure.is("wrong_range") && failure.field().equals("atomic")) {
             pacer.answered(from);
             session.resolve(part, Part.DIVIDED);
-        } else if (FINAL.contains(failure.reason())) {
+        } else if (FINAL.contains(failure.reason()) || throttling.ends(part, failure)) {
             pacer.answered(from);
             boolean doubt = part.maybe && !replayed && UNRECORDED.contains(failure.reason());
             Failure result = doubt ? failure.with(Outcome.UNKNOWN) : failure;

@@ -3,7 +3,7 @@ package io.keelstate.client.internal;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 
-/** Keeps the writes of one lane from timing out while only a quota's rate holds them back. */
+/** Decides how long the writes of one lane wait for a quota. */
 final class Throttling {
     private static final Logger LOG = LoggerFactory.getLogger(Throttling.class);
     private static final long LOG_MILLIS = 600_000;
@@ -24,13 +24,20 @@ final class Throttling {
             return;
         }
         throttledUntil = now + RETRY_MILLIS + settings.timeoutMillis();
-        if (settings.waitsForRates()) {
+        if (settings.waitsForQuotas()) {
             renewedUntil = throttledUntil;
         }
         if (now >= quietUntil) {
             quietUntil = now + LOG_MILLIS;
             LOG.warn("A quota slows writes: {}", failure.text());
         }
+    }
+
+    /**
+     * Whether a refusal is one at a cap that nobody waits to lift. Retrying it would hold up the removals behind it.
+     */
+    boolean ends(Part part, Failure failure) {
+        return failure.is("quota_exceeded") && (!settings.waitsForQuotas() || part.call.future.isDone());
     }
 
     void applied(long now) {

@@ -44,6 +44,12 @@ final class Writes {
         dispatch();
     }
 
+    void cancelled(WriteCall call) {
+        if (running.contains(call)) {
+            expire(call);
+        }
+    }
+
     void mapChanged(ShardMap map) {
         if (session == null || session.ended()) {
             return;

@@ -42,8 +42,6 @@ public final class Trial implements AutoCloseable {
                 case "sql" -> trial.sql(args[2]);
                 case "large" -> trial.large(args[2].startsWith("v2"));
                 case "disk" -> trial.disk(Long.parseLong(args[2]) * MIB);
-                case "points" -> new Sharing(trial.cluster, trial.dir, trial.firstNode()).points();
-                case "neighbours" -> new Sharing(trial.cluster, trial.dir, trial.firstNode()).neighbours();
                 default -> throw new IllegalArgumentException("no trial " + args[0]);
             }
         } catch (Exception e) {
@@ -63,12 +61,8 @@ public final class Trial implements AutoCloseable {
         }
     }
 
-    static void report(String name, Object value) {
+    private static void report(String name, Object value) {
         System.out.println(name + "=" + value);
-    }
-
-    private Path firstNode() {
-        return new File(dir.toFile().listFiles((parent, name) -> name.startsWith("keelstate-java"))[0], "n1").toPath();
     }
 
     private static double millisSince(long startNanos, long endNanos) {
@@ -172,6 +166,7 @@ public final class Trial implements AutoCloseable {
         Counters counters = new Counters(rig, stateBytes, 1024, false);
         counters.blind = true;
         counters.fill(1, checkpointsEvery(5));
+        File node = new File(dir.toFile().listFiles((parent, name) -> name.startsWith("keelstate-java"))[0], "n1");
         long start = System.nanoTime();
         for (int third = 1; third <= 3; third++) {
             long most = 0;
@@ -180,7 +175,7 @@ public final class Trial implements AutoCloseable {
             while (Gauges.sum("bytesWritten") < end) {
                 counters.requireRunning();
                 Thread.sleep(1000);
-                DiskUse use = DiskUse.of(firstNode());
+                DiskUse use = DiskUse.of(node.toPath());
                 most = Math.max(most, use.tables());
                 total = Math.max(total, use.all());
             }
