@@ -100,6 +100,13 @@ class NeighboursTest {
             rig.disposeBackends();
             cluster.keelctl("quota", "set", "capped", "--stored-bytes", "1MiB");
             Await.until(() -> assertThat(cluster.keelctl("cluster", "status", "-o", "json")).contains("is at its cap"));
+            try (Rig fresh = rig("capped")) {
+                fresh.job = new JobID();
+                fresh.config.set(KeelstateOptions.TIMEOUT, Duration.ofHours(1));
+                rig.config.set(KeelstateOptions.TIMEOUT, Duration.ofHours(1)); // so they share a client
+                filled(fresh, 1100); // what is refused of it must not hold up the next task
+                Await.until(() -> assertThat(cluster.keelctl("job", "list")).contains(fresh.job.toString()));
+            }
 
             var backend = rig.open(full);
             assertThat(Rig.savepoint(backend).getStateSize()).isGreaterThan(2000 * 1024);

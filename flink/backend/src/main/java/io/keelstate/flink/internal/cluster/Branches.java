@@ -16,9 +16,11 @@ import java.util.BitSet;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.SortedMap;
 import java.util.TreeMap;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Consumer;
 import java.util.function.Function;
 import javax.annotation.concurrent.GuardedBy;
@@ -59,6 +61,8 @@ public final class Branches implements RowStore, AutoCloseable {
     private final SortedMap<Integer, Branch> branches = new TreeMap<>();
     @GuardedBy("this")
     private final BitSet withLongKeys = new BitSet();
+    /** The client's own futures of the calls that it has not answered yet. */
+    private final Set<CompletableFuture<Void>> unanswered = ConcurrentHashMap.newKeySet();
     private final RowSource reader;
     private volatile CompletableFuture<Void> written = CompletableFuture.completedFuture(null);
     private boolean closed;
@@ -110,7 +114,7 @@ public final class Branches implements RowStore, AutoCloseable {
 
     private CompletableFuture<Void> send(String doing, List<Mutation> calls, List<Branch> opening) {
         CompletableFuture<Void> sent = closed ? CompletableFuture.failedFuture(new StoreException("The Keelstate state backend is closed."))
-                : send(connection, doing, calls);
+                : send(doing, calls);
         sent.whenComplete((nothing, failure) -> opening.forEach(branch -> {
             if (failure == null) {
                 branch.opened.complete(branch.partition.ownBranch(id));
@@ -121,8 +125,14 @@ public final class Branches implements RowStore, AutoCloseable {
         return sent;
     }
 
-    private static CompletableFuture<Void> send(Connection through, String doing, List<Mutation> calls) {
-        return calls.isEmpty() ? CompletableFuture.completedFuture(null) : through.explained(doing, through.client().write(calls));
+    private CompletableFuture<Void> send(String doing, List<Mutation> calls) {
+        if (calls.isEmpty()) {
+            return CompletableFuture.completedFuture(null);
+        }
+        CompletableFuture<Void> call = connection.client().write(calls);
+        unanswered.add(call);
+        call.whenComplete((nothing, failure) -> unanswered.remove(call));
+        return connection.explained(doing, call);
     }
 
     private synchronized CompletableFuture<Contents> contents(int group) {
@@ -223,6 +233,7 @@ public final class Branches implements RowStore, AutoCloseable {
     public synchronized void close() {
         if (!closed) {
             closed = true;
+            unanswered.forEach(call -> call.cancel(false)); // at a quota, they would hold up the task's successor
             Cleanups.run(connection, "closing the task's branches", each(branch -> branch.partition.close(id)));
         }
     }

@@ -66,7 +66,7 @@ public final class Connection implements AutoCloseable {
     private static KeelClient connect(Target target) {
         try {
             KeelClient.Builder builder = KeelClient.builder().endpoints(target.endpoints()).timeout(target.timeout())
-                    .waitForRates();
+                    .waitForQuotas();
             target.tlsDir().map(Path::of).ifPresent(builder::tls);
             return builder.build();
         } catch (RuntimeException e) {

@@ -3,7 +3,6 @@ package io.keelstate.flink.internal.cluster;
 import io.keelstate.client.Contents;
 import io.keelstate.client.Holder;
 import io.keelstate.client.KeelException;
-import io.keelstate.client.Mutation;
 import io.keelstate.client.Page;
 import io.keelstate.client.Partition;
 import io.keelstate.client.Row;
@@ -41,14 +40,16 @@ public final class Notices implements AutoCloseable {
     /** The keys of the published notices, by checkpoint. */
     private final NavigableMap<Long, List<byte[]>> published = new TreeMap<>();
     private long completed = -1;
-    private boolean opened;
     private boolean closed;
 
-    /** Takes over the connection. */
+    /**
+     * Takes over the connection. The branch opens at once, so the cluster shows the job even if it refuses its rows.
+     */
     public Notices(Connection connection, Application board, String label) {
         this.connection = connection;
         this.label = label;
         partition = board.state().partition(id.hashCode(), null);
+        connection.client().write(List.of(partition.open(id, null, label))).exceptionally(Notices::warn);
     }
 
     /** The name of the branched state that has the notices of an application. */
@@ -85,18 +86,11 @@ public final class Notices implements AutoCloseable {
         if (closed) {
             return;
         }
-        List<Mutation> calls = new ArrayList<>();
-        if (!opened) {
-            calls.add(partition.open(id, null, label));
-        }
         try {
-            calls.add(partition.write(id, rows));
+            connection.client().write(List.of(partition.write(id, rows))).exceptionally(Notices::warn);
         } catch (KeelException tooLarge) {
             warn(tooLarge);
-            return;
         }
-        opened = true;
-        connection.client().write(calls).exceptionally(Notices::warn);
     }
 
     private static Void warn(Throwable failure) {
@@ -108,7 +102,7 @@ public final class Notices implements AutoCloseable {
     public synchronized void close() {
         if (!closed) {
             closed = true;
-            Cleanups.run(connection, "closing a task's notices", opened ? List.of(partition.close(id)) : List.of());
+            Cleanups.run(connection, "closing a task's notices", List.of(partition.close(id)));
         }
     }
 
