@@ -126,19 +126,19 @@ public final class Bench {
     }
 
     private void points() throws IOException, InterruptedException {
-        String trial = "points keelstate 50";
+        String trial = "points keelstate default";
         run(List.of(trial));
         heading("Resume points", "what", "without", "with", "ratio");
-        for (String what : List.of("Rate", "Time", "Tables")) {
+        for (String what : List.of("Rate", "Time", "Bytes")) {
             double without = median(trial + " without" + what);
             double with = median(trial + " with" + what);
-            row(Map.of("Rate", "records/s", "Time", "checkpoint, ms", "Tables", "a node's tables, times the state")
+            row(Map.of("Rate", "records/s", "Time", "checkpoint, ms", "Bytes", "MiB stored after a compaction")
                     .get(what), without, with, with / without);
         }
     }
 
     private void neighbours() throws IOException, InterruptedException {
-        String trial = "neighbours keelstate 50";
+        String trial = "neighbours keelstate default";
         run(List.of(trial));
         heading("Checkpoints beside a job at its quota", "the neighbour is at its", "checkpoints", "against alone",
                 "the neighbour's own");

@@ -42,6 +42,8 @@ public final class Trial implements AutoCloseable {
                 case "sql" -> trial.sql(args[2]);
                 case "large" -> trial.large(args[2].startsWith("v2"));
                 case "disk" -> trial.disk(Long.parseLong(args[2]) * MIB);
+                case "points" -> new Sharing(trial.cluster, trial.dir).points();
+                case "neighbours" -> new Sharing(trial.cluster, trial.dir).neighbours();
                 default -> throw new IllegalArgumentException("no trial " + args[0]);
             }
         } catch (Exception e) {
@@ -61,7 +63,7 @@ public final class Trial implements AutoCloseable {
         }
     }
 
-    private static void report(String name, Object value) {
+    static void report(String name, Object value) {
         System.out.println(name + "=" + value);
     }
 
