@@ -73,8 +73,7 @@ final class Releases {
             if (done) {
                 return CompletableFuture.completedFuture(null);
             } else if (!replaced.isEmpty() && replaced.containsAll(Homes.answeredBy(place.cluster))) {
-                // Every way to the cluster now leads to one that was restored in its place, where the job has
-                // continued.
+                // Every way to the cluster now leads to one that was restored in its place.
                 return at(replaced.get(0), mark, cluster -> true).thenAccept(always -> {});
             }
             return CompletableFuture.failedFuture(!failures.isEmpty() ? failures.get(0)

@@ -32,10 +32,8 @@ import org.slf4j.LoggerFactory;
  * before it reported it.
  *
  * <p>Job ids and checkpoint ids repeat, so a mark must also be of this coordinator's execution graph. Flink does not
- * tell
- * its storage which that is, but the marks of any checkpoint that it has finalized do. Flink's changelog numbers its
- * marks
- * differently; its checkpoints show no marks here, so nothing is released under it.
+ * tell its storage which that is, but the marks of any checkpoint that it has finalized do. Flink's changelog numbers
+ * its marks differently; its checkpoints show no marks here, so nothing is released under it.
  */
 final class AbortedCheckpoints {
     private static final Logger LOG = LoggerFactory.getLogger(AbortedCheckpoints.class);
