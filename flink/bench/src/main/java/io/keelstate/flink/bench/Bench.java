@@ -52,7 +52,7 @@ public final class Bench {
             } else {
                 System.err.println("Unknown argument " + arg + ". Use any of " + PARTS
                         + ", --rounds=N, --disk-state=MIB, --before=JAR,"
-                        + " -Devents=N, -Dseconds=N, -Doverwrites=N and -Dflink.KEY=VALUE.");
+                        + " -Devents=N, -Dseconds=N, -Dkeys=N, -Doverwrites=N and -Dflink.KEY=VALUE.");
                 System.exit(2);
             }
         }

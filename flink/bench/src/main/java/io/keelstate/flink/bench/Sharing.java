@@ -5,8 +5,10 @@ import io.keelstate.flink.KeelstateOptions;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.Arrays;
+import java.util.Collections;
 import java.util.List;
 import java.util.Map;
+import java.util.Random;
 import java.util.SplittableRandom;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.TimeUnit;
@@ -23,10 +25,10 @@ import org.apache.flink.streaming.api.functions.sink.v2.DiscardingSink;
 
 /**
  * What resume points and neighbours cost a job. The differences are smaller than those between JVMs, so the sides take
- * turns in one, there and back, which cancels a drift out.
+ * turns in one.
  */
 final class Sharing {
-    private static final long KEYS = 100_000;
+    private static final long KEYS = Long.getLong("keys", 20_000);
     private static final int VALUE_LONGS = 12;
     private static final int SECONDS = Integer.getInteger("seconds", 30);
     private static final long TURN_MILLIS = 2500;
@@ -123,9 +125,12 @@ final class Sharing {
         Job with = new Job("with", KEYS, manual.clone());
         Job without = new Job("without", KEYS, manual.set(KeelstateOptions.RESUME_POINTS_KEEP, 0));
         Thread.sleep(TURN_MILLIS);
+        List<Job> turns = Arrays.asList(without, with, with, without);
+        Random random = new Random();
         long rounds = Math.max(1, SECONDS * 1000 / TURN_MILLIS);
         for (long round = -2; round < rounds; round++) { // the first two warm up
-            for (Job job : List.of(without, with, with, without)) {
+            Collections.shuffle(turns, random); // compactions would fall in step with a fixed order
+            for (Job job : turns) {
                 double[] turn = job.turn();
                 job.rate += round < 0 ? 0 : turn[0] / (2 * rounds);
                 job.millis += round < 0 ? 0 : turn[1] / (2 * rounds);
