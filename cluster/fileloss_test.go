@@ -182,7 +182,14 @@ func TestALogDeletedJustBeforeAStopIsWrittenAgain(t *testing.T) {
 
 func TestStateThatOnlyTheProcessHasIsSaved(t *testing.T) {
 	for name, lose := range map[string]func(*kit){
-		"the directory":       func(k *kit) { k.takeAway(0, ".") },
+		"the directory": func(k *kit) {
+			// A check between the rename and the removal would take it for moved, unless the lock is gone for good.
+			link, lock := filepath.Join(k.Dir(0), "link"), filepath.Join(k.Dir(0), "LOCK")
+			if err := errors.Join(os.Symlink("absent/LOCK", link), os.Rename(link, lock)); err != nil {
+				k.t.Fatal(err)
+			}
+			k.takeAway(0, ".")
+		},
 		"stores and snapshot": func(k *kit) { k.takeAway(0, "groups") },
 		"the log's content":   func(k *kit) { k.loseFiles(0, "raftlog/*.rlog!") },
 	} {

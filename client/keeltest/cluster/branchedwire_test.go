@@ -46,7 +46,8 @@ func newPlainBranches(t *testing.T, o cluster.Options) *plainBranches {
 }
 
 func (p *plainBranches) declare(name string, edit func(*pb.Declaration)) (id uint32, err error) {
-	d := &pb.Declaration{Keyspace: "plain", Name: name, Kind: pb.StateKind_STATE_KIND_BRANCHED, KeyType: "string", ValueType: "bytes"}
+	d := &pb.Declaration{Keyspace: "plain", Name: name, Kind: pb.StateKind_STATE_KIND_BRANCHED, KeyType: "string",
+		ValueType: "bytes"}
 	edit(d)
 	err = p.call(func(conn *grpc.ClientConn) error {
 		got, err := pb.NewClusterClient(conn).DeclareState(p.t.Context(), &pb.DeclareStateRequest{Declaration: d})
@@ -71,7 +72,8 @@ func (p *plainBranches) send(key string, ms ...*pb.Mutation) error {
 // fill opens the branch b, writes a=key, and makes the mark m.
 func (p *plainBranches) fill(key string) {
 	p.must(p.send(key, &pb.Mutation{Op: opOpen, Branch: &pb.BranchCall{Branch: "b"}},
-		&pb.Mutation{Op: opWrite, Branch: &pb.BranchCall{Branch: "b"}, Entries: []*pb.MapEntry{{UserKey: []byte("a"), Value: []byte(key)}}},
+		&pb.Mutation{Op: opWrite, Branch: &pb.BranchCall{Branch: "b"},
+			Entries: []*pb.MapEntry{{UserKey: []byte("a"), Value: []byte(key)}}},
 		&pb.Mutation{Op: opMark, Branch: &pb.BranchCall{Branch: "b", Mark: "m", Writes: 1}}))
 }
 
@@ -125,7 +127,8 @@ func TestBranchedCallsAreRouted(t *testing.T) {
 	for _, key := range keys {
 		p.fill(key)
 		queries = append(queries,
-			&pb.Query{State: p.branched, Kind: branchGet, Key: []byte(key), Branch: &pb.BranchQuery{Branch: "b", Keys: [][]byte{[]byte("a")}}},
+			&pb.Query{State: p.branched, Kind: branchGet, Key: []byte(key),
+				Branch: &pb.BranchQuery{Branch: "b", Keys: [][]byte{[]byte("a")}}},
 			&pb.Query{State: p.branched, Kind: branchRange, Key: []byte(key), Branch: &pb.BranchQuery{Mark: "m"}})
 	}
 	for node := range p.conns {
@@ -138,7 +141,8 @@ func TestBranchedCallsAreRouted(t *testing.T) {
 		}
 	}
 	for _, key := range keys {
-		p.must(p.send(key, &pb.Mutation{Op: opRelease, Branch: &pb.BranchCall{Mark: "m"}}, &pb.Mutation{Op: opClose, Branch: &pb.BranchCall{Branch: "b"}}))
+		p.must(p.send(key, &pb.Mutation{Op: opRelease, Branch: &pb.BranchCall{Mark: "m"}},
+			&pb.Mutation{Op: opClose, Branch: &pb.BranchCall{Branch: "b"}}))
 	}
 	for i, q := range queries {
 		_, err := p.ask(i%len(p.conns), q)
@@ -187,30 +191,38 @@ func TestBadBranchedDeclarationsAndWrites(t *testing.T) {
 		{&pb.Mutation{Op: pb.MutationOp_MUTATION_OP_VALUE_PUT}, base.ErrWrongKind, ".op"},
 		{&pb.Mutation{Op: pb.MutationOp_MUTATION_OP_MAP_PUT, Entries: row}, base.ErrWrongKind, ".op"},
 		{&pb.Mutation{Op: opOpen, State: p.state, Branch: b}, base.ErrWrongKind, ".op"},
-		{&pb.Mutation{Op: pb.MutationOp_MUTATION_OP_CLEAR, State: p.state, Branch: b}, base.ErrInvalid, "no such field"},
+		{&pb.Mutation{Op: pb.MutationOp_MUTATION_OP_CLEAR, State: p.state, Branch: b}, base.ErrInvalid,
+			"no such field"},
 		{&pb.Mutation{Op: 100, Branch: b}, base.ErrInvalid, "unknown"},
 		{&pb.Mutation{Op: opOpen}, base.ErrInvalid, "branch.branch"},
 		{&pb.Mutation{Op: opOpen, Branch: &pb.BranchCall{Branch: "a b"}}, base.ErrInvalid, "branch.branch"},
-		{&pb.Mutation{Op: opOpen, Branch: &pb.BranchCall{Branch: "c", Label: strings.Repeat("x", 1025)}}, base.ErrInvalid, "branch.label"},
-		{&pb.Mutation{Op: opMark, Branch: &pb.BranchCall{Branch: "b", Mark: strings.Repeat("x", 129)}}, base.ErrInvalid, "branch.mark"},
+		{&pb.Mutation{Op: opOpen, Branch: &pb.BranchCall{Branch: "c", Label: strings.Repeat("x", 1025)}},
+			base.ErrInvalid, "branch.label"},
+		{&pb.Mutation{Op: opMark, Branch: &pb.BranchCall{Branch: "b", Mark: strings.Repeat("x", 129)}},
+			base.ErrInvalid, "branch.mark"},
 		{&pb.Mutation{Op: opRelease, Branch: &pb.BranchCall{Branch: "b", Mark: "m"}}, base.ErrInvalid, "branch.branch"},
 		{&pb.Mutation{Op: opClose, Branch: &pb.BranchCall{Branch: "b", Writes: 1}}, base.ErrInvalid, "branch.writes"},
 		{&pb.Mutation{Op: opClose, Branch: b, Entries: row}, base.ErrInvalid, "only a write"},
 		{&pb.Mutation{Op: opWrite, Branch: b, Value: []byte("v")}, base.ErrInvalid, "in entries"},
 		{&pb.Mutation{Op: opWrite, Branch: b, Elements: [][]byte{{1}}}, base.ErrInvalid, "elements"},
-		{&pb.Mutation{Op: opWrite, Branch: b, Entries: []*pb.MapEntry{{UserKey: make([]byte, state.MaxUserKeyBytes+1)}}}, base.ErrTooLarge, "entries[0]"},
-		{&pb.Mutation{Op: opWrite, Branch: b, Entries: []*pb.MapEntry{{Value: make([]byte, state.MaxValueBytes+1)}}}, base.ErrTooLarge, "entries[0]"},
+		{&pb.Mutation{Op: opWrite, Branch: b,
+			Entries: []*pb.MapEntry{{UserKey: make([]byte, state.MaxUserKeyBytes+1)}}}, base.ErrTooLarge, "entries[0]"},
+		{&pb.Mutation{Op: opWrite, Branch: b, Entries: []*pb.MapEntry{{Value: make([]byte, state.MaxValueBytes+1)}}},
+			base.ErrTooLarge, "entries[0]"},
 	} {
 		p.refused(fmt.Sprint("mutation ", i), p.send("p", c.Mutation), c.cause, c.text)
 	}
 	guarded := p.appendOp(0, 0, "p", []byte("x"))
-	guarded.Preconditions = []*pb.Precondition{{State: p.branched, Kind: pb.PreconditionKind_PRECONDITION_KIND_ABSENT, Key: []byte("p")}}
+	guarded.Preconditions = []*pb.Precondition{{State: p.branched, Kind: pb.PreconditionKind_PRECONDITION_KIND_ABSENT,
+		Key: []byte("p")}}
 	_, err := p.write(guarded)
 	p.refused("a precondition", err, base.ErrWrongKind, "keelctl mark list")
 
 	// The branch is still open and has had no other write, and the limits themselves pass.
-	p.must(p.send("p", &pb.Mutation{Op: opWrite, Branch: b, Entries: []*pb.MapEntry{{UserKey: make([]byte, state.MaxUserKeyBytes), Value: make([]byte, state.MaxValueBytes)}}},
-		&pb.Mutation{Op: opMark, Branch: &pb.BranchCall{Branch: "b", Mark: strings.Repeat("x", 128), Label: strings.Repeat("x", 1024), Writes: 2}}))
+	p.must(p.send("p", &pb.Mutation{Op: opWrite, Branch: b, Entries: []*pb.MapEntry{{UserKey: make([]byte,
+		state.MaxUserKeyBytes), Value: make([]byte, state.MaxValueBytes)}}},
+		&pb.Mutation{Op: opMark, Branch: &pb.BranchCall{Branch: "b", Mark: strings.Repeat("x", 128),
+			Label: strings.Repeat("x", 1024), Writes: 2}}))
 }
 
 func TestBadBranchedReads(t *testing.T) {
@@ -233,12 +245,18 @@ func TestBadBranchedReads(t *testing.T) {
 		{&pb.Query{Kind: branchGet, Branch: m, UserKey: one[0]}, base.ErrInvalid, "user_key"},
 		{&pb.Query{Kind: branchRange, Branch: m, Cursor: one[0]}, base.ErrInvalid, "cursor"},
 		{&pb.Query{Kind: branchRange, Branch: &pb.BranchQuery{Mark: "m", Keys: one}}, base.ErrInvalid, "branch.keys"},
-		{&pb.Query{Kind: branchGet, Branch: &pb.BranchQuery{Mark: "m", Start: one[0]}}, base.ErrInvalid, "branch.start"},
-		{&pb.Query{Kind: branchGet, Branch: &pb.BranchQuery{Mark: "m", End: []byte{}}}, base.ErrInvalid, "branch.start"},
-		{&pb.Query{Kind: branchGet, Branch: &pb.BranchQuery{Mark: "m", Keys: slices.Repeat(one, state.MaxPageItems+1)}}, base.ErrTooLarge, "branch.keys"},
-		{&pb.Query{Kind: branchGet, Branch: &pb.BranchQuery{Mark: "m", Keys: slices.Repeat(one, state.MaxElements+1)}}, base.ErrTooLarge, "keys of branches and marks"},
-		{&pb.Query{Kind: branchGet, Branch: &pb.BranchQuery{Mark: "m", Keys: [][]byte{{1}, long[1:]}}}, base.ErrTooLarge, "branch.keys[1]"},
-		{&pb.Query{Kind: branchRange, Branch: &pb.BranchQuery{Mark: "m", Start: long}}, base.ErrTooLarge, "branch.start"},
+		{&pb.Query{Kind: branchGet, Branch: &pb.BranchQuery{Mark: "m", Start: one[0]}}, base.ErrInvalid,
+			"branch.start"},
+		{&pb.Query{Kind: branchGet, Branch: &pb.BranchQuery{Mark: "m", End: []byte{}}}, base.ErrInvalid,
+			"branch.start"},
+		{&pb.Query{Kind: branchGet, Branch: &pb.BranchQuery{Mark: "m",
+			Keys: slices.Repeat(one, state.MaxPageItems+1)}}, base.ErrTooLarge, "branch.keys"},
+		{&pb.Query{Kind: branchGet, Branch: &pb.BranchQuery{Mark: "m",
+			Keys: slices.Repeat(one, state.MaxElements+1)}}, base.ErrTooLarge, "keys of branches and marks"},
+		{&pb.Query{Kind: branchGet, Branch: &pb.BranchQuery{Mark: "m", Keys: [][]byte{{1}, long[1:]}}},
+			base.ErrTooLarge, "branch.keys[1]"},
+		{&pb.Query{Kind: branchRange, Branch: &pb.BranchQuery{Mark: "m", Start: long}}, base.ErrTooLarge,
+			"branch.start"},
 		{&pb.Query{Kind: branchRange, Branch: &pb.BranchQuery{Mark: "m", End: long}}, base.ErrTooLarge, "branch.start"},
 	} {
 		if c.Key = []byte("p"); c.State == 0 {
@@ -251,10 +269,12 @@ func TestBadBranchedReads(t *testing.T) {
 	client := p.Client()
 	d, err := client.FindState(t.Context(), "plain", "app")
 	p.must(err)
-	if err := client.Raw(d).Each(t.Context(), func(keel.RawItem) error { return nil }); !errors.Is(err, keel.ErrWrongKind) {
+	if err := client.Raw(d).Each(t.Context(), func(keel.RawItem) error { return nil }); !errors.Is(err,
+		keel.ErrWrongKind) {
 		t.Errorf("RawState.Each: %v", err)
 	}
-	if _, err := client.Batch().Add(client.Raw(d).AddOp(keel.RawItem{Key: []byte("p")})).Commit(t.Context()); !errors.Is(err, keel.ErrWrongKind) {
+	if _,
+		err := client.Batch().Add(client.Raw(d).AddOp(keel.RawItem{Key: []byte("p")})).Commit(t.Context()); !errors.Is(err, keel.ErrWrongKind) {
 		t.Errorf("RawState.AddOp: %v", err)
 	}
 }
@@ -275,7 +295,8 @@ func TestScansOfHolders(t *testing.T) {
 	pages, err := p.scan(&pb.ScanRequest{State: p.branched, Holders: true, PageItems: 3})
 	p.must(err)
 	all := names(pages)
-	if got := strings.Join(slices.Sorted(slices.Values(all)), " "); got != "pb pm qb qm rb rm sb sm tb tm" || len(pages) != 4 {
+	if got := strings.Join(slices.Sorted(slices.Values(all)), " "); got != "pb pm qb qm rb rm sb sm tb tm" ||
+		len(pages) != 4 {
 		t.Fatalf("%d pages have %s", len(pages), got)
 	}
 	for i, page := range pages[:3] {
@@ -284,8 +305,16 @@ func TestScansOfHolders(t *testing.T) {
 			t.Errorf("after page %d of %v: %v, %v", i, all, got, err)
 		}
 	}
-	if some, err := p.scan(&pb.ScanRequest{State: p.branched, Holders: true, Limit: 4}); err != nil || !slices.Equal(names(some), all[:4]) {
+	if some, err := p.scan(&pb.ScanRequest{State: p.branched, Holders: true, Limit: 4}); err != nil ||
+		!slices.Equal(names(some), all[:4]) {
 		t.Errorf("with a limit: %v, %v", names(some), err)
+	}
+	for namespace, want := range map[*pb.Namespace]int{nil: len(all), {Value: []byte("other")}: 0} {
+		some, err := p.scan(&pb.ScanRequest{State: p.branched, Holders: true, FilterNamespace: true,
+			Namespace: namespace})
+		if err != nil || len(names(some)) != want {
+			t.Errorf("in the namespace %v: %v, %v", namespace, names(some), err)
+		}
 	}
 
 	cursor := pages[0].GetCursor()
@@ -296,12 +325,13 @@ func TestScansOfHolders(t *testing.T) {
 	}{
 		{&pb.ScanRequest{}, base.ErrWrongKind, "keelctl mark list"},
 		{&pb.ScanRequest{KeysOnly: true}, base.ErrWrongKind, "keelctl mark list"},
-		{&pb.ScanRequest{FilterKey: true, FilterNamespace: true, Key: []byte("p")}, base.ErrWrongKind, "keelctl mark list"},
+		{&pb.ScanRequest{FilterKey: true, FilterNamespace: true, Key: []byte("p")}, base.ErrWrongKind,
+			"keelctl mark list"},
 		{&pb.ScanRequest{Holders: true, State: p.state}, base.ErrWrongKind, "no marks"},
 		{&pb.ScanRequest{Holders: true, KeysOnly: true}, base.ErrInvalid, "no filter"},
-		{&pb.ScanRequest{Holders: true, FilterNamespace: true}, base.ErrInvalid, "no filter"},
 		{&pb.ScanRequest{Holders: true, FilterKey: true, Key: []byte("p")}, base.ErrInvalid, "no filter"},
-		{&pb.ScanRequest{Holders: true, FilterKey: true, FilterNamespace: true, Key: []byte("p"), State: p.state}, base.ErrInvalid, "no filter"},
+		{&pb.ScanRequest{Holders: true, FilterKey: true, FilterNamespace: true, Key: []byte("p"), State: p.state},
+			base.ErrInvalid, "no filter"},
 		{&pb.ScanRequest{Holders: true, Cursor: []byte("nonsense")}, base.ErrUnsupported, "cursor"},
 		{&pb.ScanRequest{Holders: true, Cursor: cursor[:1]}, base.ErrInvalid, "cursor"},
 		{&pb.ScanRequest{Holders: true, Cursor: cursor[:2]}, base.ErrInvalid, "cursor"},
