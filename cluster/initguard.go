@@ -53,7 +53,8 @@ func (c *lastCaller) adviceForEmptyNode() string {
 			"run keelctl cluster status with the other nodes as --endpoints, which says whether to run keelctl node replace or to recover the cluster", peer.Node, peer.Cluster)
 	}
 	return "if the cluster exists, run keelctl node add or node replace with its other nodes as --endpoints; " +
-		"otherwise found the cluster with: keelctl cluster init --nodes id=raft-address,..."
+		"otherwise found the cluster with: keelctl cluster init --nodes id=raft-address,... " +
+		"(with --restore to continue from a backup)"
 }
 
 // awaitEmptyPeers returns nothing once a majority of the listed nodes, this one included, is

@@ -129,6 +129,7 @@ func notRestored(err error) error {
 		s = base.ErrConflict
 	case errors.Is(err, base.ErrNotFound):
 		s = base.ErrNotFound
+		err = fmt.Errorf("%w; name it as CLUSTER/latest or CLUSTER/NUMBER, where CLUSTER is a folder of the store", err)
 	case errors.Is(err, base.ErrObjectStore):
 		s = base.ErrNotReady
 	}

@@ -213,7 +213,8 @@ func sameFounding(v *View, want FoundingSpec) (*Operation, error) {
 		}
 	}
 	if !have.Restore.meets(want.Restore) {
-		return nil, refuse("restore", fmt.Sprintf("the cluster was founded from %s, not from %s", have.Restore, want.Restore))
+		return nil, refuse("restore", fmt.Sprintf("the cluster was founded from %s, not from %s; a restore needs "+
+			"nodes on empty data directories", have.Restore, want.Restore))
 	}
 	return op, nil
 }

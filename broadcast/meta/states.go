@@ -3,7 +3,6 @@ package meta
 import (
 	"fmt"
 	"math"
-	"slices"
 
 	"github.com/keelstate/keelstate/broadcast"
 	"github.com/keelstate/keelstate/internal/base"
@@ -37,8 +36,13 @@ func DeclareTxn(v *View, want Declaration, validate func(*Declaration) error) (t
 	}
 	ks := v.Keyspace(want.Keyspace)
 	retyped := ks != nil && ks.KeyType != want.KeyType
-	if retyped && slices.ContainsFunc(v.States(), func(d *Declaration) bool { return d.Keyspace == ks.Name }) {
-		return txn, nil, false, differs("key_type", "keyspace "+want.Keyspace, ks.KeyType, want.KeyType)
+	if retyped {
+		for _, d := range v.States() {
+			if d.Keyspace == ks.Name {
+				return txn, nil, false, differs("key_type", "keyspace "+ks.Name+", which has the state "+d.Name+",",
+					ks.KeyType, want.KeyType)
+			}
+		}
 	}
 	if have := v.State(want.Keyspace, want.Name); have != nil {
 		txn, decl, err = redeclare(v, have, &want)

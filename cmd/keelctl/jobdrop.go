@@ -43,14 +43,14 @@ A job that Flink is about to restart has no tasks for a moment, so cancel it in 
 			if err != nil {
 				return err
 			}
+			if age := ageOrNull(j.GetProgressMs(), time.Now()); age != nil {
+				a.prose("warning: its last checkpoint is %s old; make sure that Flink is not about to restart it", age)
+			}
 			if dry {
 				return a.printOne("JobDropPlan", jobDropRecord(j))
 			}
 			a.prose("plan: drop %s, with %s and %s; none of its checkpoints restores afterwards", jobName(j),
 				counted(int(j.GetMarks()), "mark"), counted(len(j.GetResumePoints()), "resume point"))
-			if age := ageOrNull(j.GetProgressMs(), time.Now()); age != nil {
-				a.prose("warning: its last checkpoint is %s old; make sure that Flink is not about to restart it", age)
-			}
 			if err := a.confirm(yes, "dropping the job for good", j.GetId()); err != nil {
 				return err
 			}

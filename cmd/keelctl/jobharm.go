@@ -79,8 +79,10 @@ func harmOfRecovery(plan *keelstatepb.RecoveryPlan) func(*keelstatepb.JobInfo) s
 	})
 	return func(j *keelstatepb.JobInfo) string {
 		switch flink := j.GetId() != ""; {
+		case flink && loses && len(j.GetResumePoints()) > 0:
+			return "may lose its newest checkpoints; you must then start it from a resume point"
 		case flink && loses:
-			return "may lose its newest checkpoints, and then continues from a resume point"
+			return "may lose its newest checkpoints, and has no resume point"
 		case flink && j.GetRunning():
 			return "restarts from its last checkpoint"
 		case !flink && loses:

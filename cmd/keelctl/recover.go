@@ -104,6 +104,9 @@ func (a *app) recoverCluster(cmd *cobra.Command, req *keelstatepb.RecoverCluster
 	case op.GetDone() && plan.GetOperation() != 0:
 		a.prose("the cluster serves without the lost nodes; to replace them, start empty nodes, then run: keelctl " +
 			"node add ID=RAFT-ADDR, and: keelctl cluster rebalance")
+		if jobs, _ := harmed.Value.([]record); len(jobs) > 0 {
+			a.prose("a Flink job that does not restart by itself needs a path from: keelctl job resume-points")
+		}
 	}
 	return stillRunning(op)
 }

@@ -131,6 +131,12 @@ func errFull(q *meta.Quota, stored uint64, feeds string) *base.Error {
 			"removed data stops counting after a compaction, which starts by itself or with `keelctl shard compact`"}
 }
 
+// overRate is base.ErrOverloaded in words that do not blame the node.
+type overRate struct{}
+
+func (overRate) Error() string { return "the keyspace is at its rate" }
+func (overRate) Unwrap() error { return base.ErrOverloaded }
+
 func errThrottled(q *meta.Quota, wait time.Duration) *base.Error {
 	limit := strconv.FormatUint(q.MutationsPerSecond, 10) + " mutations"
 	switch inBytes := strconv.FormatUint(q.BytesPerSecond, 10) + " bytes"; {
@@ -139,6 +145,6 @@ func errThrottled(q *meta.Quota, wait time.Duration) *base.Error {
 	case q.BytesPerSecond != 0:
 		limit += " and " + inBytes
 	}
-	return &base.Error{Cause: base.ErrOverloaded, Field: base.FieldQuota, Ordinal: -1, RetryAfter: wait,
+	return &base.Error{Cause: overRate{}, Field: base.FieldQuota, Ordinal: -1, RetryAfter: wait,
 		Hint: "keyspace " + strconv.Quote(q.Keyspace) + " may write " + limit + " a second on each node; write more slowly, or raise the limit with `keelctl quota set`"}
 }

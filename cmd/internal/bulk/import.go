@@ -99,6 +99,7 @@ func (im *Importer) keyed(ctx context.Context, d keel.Declaration, open func(kee
 	if d.Feed != nil {
 		im.Note(fmt.Sprintf("%s/%s has a change feed, in which the imported records appear as changes", d.Keyspace, d.Name))
 	}
+	im.noteRate(ctx, d.Keyspace)
 	return im.load(ctx, d, next)
 }
 

@@ -28,6 +28,10 @@ record Failure(String reason, Outcome outcome, boolean retryable, String field, 
 
     /** The end of a call's time; {@code why} is what kept it waiting, or null. */
     static Failure expired(Failure why) {
+        if (why != null && (why.is("quota_exceeded") || why.isRate())) {
+            return of("deadline", "a quota held the write back until the timeout passed: " + why.reason + ": "
+                    + why.text);
+        }
         return of("deadline", "the timeout passed; check the cluster with keelctl cluster status, or raise the timeout"
                 + (why == null ? "" : "; last failure: " + why.reason + ": " + why.text));
     }
@@ -69,6 +73,11 @@ record Failure(String reason, Outcome outcome, boolean retryable, String field, 
 
     boolean is(String other) {
         return reason.equals(other);
+    }
+
+    /** A quota's rate has refused the write. */
+    boolean isRate() {
+        return is("overloaded") && field.equals("quota");
     }
 
     /** The node refused the call unread, and another node may accept it. */

@@ -13,6 +13,7 @@ final class Throttling {
     private final Settings settings;
     private long throttledUntil = Long.MIN_VALUE;
     private long renewedUntil = Long.MIN_VALUE;
+    private String logged = "";
     private long quietUntil = Long.MIN_VALUE;
 
     Throttling(Settings settings) {
@@ -20,16 +21,14 @@ final class Throttling {
     }
 
     void refused(Failure failure, long now) {
-        if (!failure.is("overloaded") || !failure.field().equals("quota")) {
-            return;
+        if (failure.isRate()) {
+            throttledUntil = now + RETRY_MILLIS + settings.timeoutMillis();
+            renewedUntil = settings.waitsForQuotas() ? throttledUntil : renewedUntil;
         }
-        throttledUntil = now + RETRY_MILLIS + settings.timeoutMillis();
-        if (settings.waitsForQuotas()) {
-            renewedUntil = throttledUntil;
-        }
-        if (now >= quietUntil) {
+        if ((failure.isRate() || failure.is("quota_exceeded")) && (now >= quietUntil || !failure.is(logged))) {
+            logged = failure.reason();
             quietUntil = now + LOG_MILLIS;
-            LOG.warn("A quota slows writes: {}", failure.text());
+            LOG.warn("A quota holds writes back: {}", failure.text());
         }
     }
 
@@ -55,6 +54,5 @@ final class Throttling {
     void inherit(Throttling from) {
         throttledUntil = Math.max(throttledUntil, from.throttledUntil);
         renewedUntil = Math.max(renewedUntil, from.renewedUntil);
-        quietUntil = Math.max(quietUntil, from.quietUntil);
     }
 }
