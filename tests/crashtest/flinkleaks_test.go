@@ -22,7 +22,7 @@ func TestFlinkLeavesNoMarksOrBranchesAfterKillsAndOutages(t *testing.T) {
 	f := startFlink(t, "state.backend.keelstate.endpoints: "+strings.Join(o.endpoints, ","),
 		"state.backend.keelstate.resume-points.interval: 2 s", "state.backend.keelstate.timeout: 5 s")
 	taskManagers := []*procs.Process{f.start("taskmanager"), f.start("taskmanager")}
-	job := f.submitFlights("--parallelism", fmt.Sprint(parallelism))
+	job := f.submitFlights("--parallelism", fmt.Sprint(parallelism), "-Drestart-strategy.fixed-delay.attempts=10000")
 	feed := f.feedFlights("output")
 	feed.goesOn("before the faults")
 	for fault := range faults {
