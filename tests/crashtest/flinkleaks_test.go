@@ -53,8 +53,9 @@ func TestFlinkLeavesNoMarksOrBranchesAfterKillsAndOutages(t *testing.T) {
 		if len(marks) != 1 || marks[slices.Max(completed)] != parallelism {
 			return fmt.Errorf("checkpoint %d is retained, and the numbers of marks are %v", slices.Max(completed), marks)
 		}
-		if branches := o.items("mark list flink --branches", "label"); len(branches) > 0 {
-			return fmt.Errorf("these branches are open: %q", branches)
+		all := strings.Join(o.items("mark list flink --branches", "type", "label"), "\n")
+		if strings.Contains(all, "type=branch") {
+			return fmt.Errorf("some branches are open:\n%s", all)
 		}
 		return nil
 	})
