@@ -103,7 +103,8 @@ class OwnerCore(Generic[K]):
         self._worker = int.from_bytes(os.urandom(8), "big") | 1
         self._hashes = key_hashes(job._keys.type_name)
         self._count = self._api.router.topology.layout.key_groups
-        self._turns = Turns(self._api.waiter, self._api.writer.renewed)  # batches leave in the order of their steps
+        # Batches leave in the order of their steps.
+        self._turns = Turns(self._api.waiter, self._api.writer.renewed)
         self._lock = threading.Lock()  # guards the rest
         self._progress = Progress(key_groups, {})
         self._loaded = Progress(key_groups, {})  # as the last reload has read it
