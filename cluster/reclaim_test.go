@@ -64,7 +64,7 @@ func (k *kit) awaitAtMost(mib int64) {
 				if err == nil && info.Name() != "BALLAST" && info.Name() != "filler" {
 					sizes[info.Sys().(*syscall.Stat_t).Ino] = info.Size()
 					if info.Size() > 1<<20 {
-						large = append(large, path)
+						large = append(large, fmt.Sprint(path[len(k.Dir(i)):], " ", info.Size()>>20))
 					}
 				}
 				return err

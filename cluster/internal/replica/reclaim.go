@@ -77,6 +77,9 @@ func (r *Replica) freeWaste() error {
 	case len(due) > 0, short && r.Log.Bytes() > kept+longLogBytes:
 		r.reclaiming.cutsLeft = laterCuts
 	case r.reclaiming.cutsLeft > 0 && kept > longLogBytes:
+		if slow, polled := r.slowest(); polled && r.Log.BytesFrom(slow+1) > reclaimedLogBytes {
+			return nil // a cut would keep as much again
+		}
 		r.reclaiming.cutsLeft--
 	default:
 		r.reclaiming.cutsLeft = 0
