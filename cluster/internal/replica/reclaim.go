@@ -35,6 +35,8 @@ type reclaiming struct {
 	waste    sweeper.Waste
 	lookedAt time.Time
 	cutsLeft int
+	// logWasShort is of the last look.
+	logWasShort bool
 }
 
 // checkSpace starts a look for space that can be freed. The check loop of every replica calls it.
@@ -57,10 +59,15 @@ func (r *Replica) checkSpace() {
 }
 
 func (r *Replica) freeWaste() error {
-	_, short := r.host.DiskRoom()
+	free, short := r.host.DiskRoom()
 	if !short && sweeper.Count(r.machine.Header()) == 0 {
 		return nil
 	}
+	logIsShort := r.Log.Bytes() <= longLogBytes
+	if logIsShort && !r.reclaiming.logWasShort { // a snapshot from the leader may have replaced it
+		r.node.opts.Log.Shrink(int64(free / 4))
+	}
+	r.reclaiming.logWasShort = logIsShort
 	stored, err := r.storedBytes()
 	if err != nil {
 		return err
