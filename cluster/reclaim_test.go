@@ -110,8 +110,10 @@ func TestTheSpaceOfAReleasedJobReturnsOnAFullDisk(t *testing.T) {
 	k.storeJob(id, "stays", 10)
 	k.storeJob(id, "goes", 70)
 	filler, err := os.Create(filepath.Join(k.Dir(0), "filler"))
-	for space := (disk.Space{Free: 1 << 30}); err == nil && space.Free > 30<<20; space, _ = disk.SpaceOf(k.Dir(0)) {
-		_, err = filler.Write(make([]byte, 1<<20))
+	for space := (disk.Space{Free: 1 << 30}); err == nil && space.Free > 30<<20; {
+		if _, err = filler.Write(make([]byte, 1<<20)); err == nil {
+			space, err = disk.SpaceOf(k.Dir(0))
+		}
 	}
 	if err := errors.Join(err, filler.Close()); err != nil {
 		t.Fatal(err)
