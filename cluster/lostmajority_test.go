@@ -336,6 +336,8 @@ func TestShardLostAfterARestoreContinuesFromTheRestoredCheckpoint(t *testing.T) 
 	eachEngine(t, func(t *testing.T, engine string) {
 		old, m, _ := newUnreplicated(t, engine)
 		m.putAll(1)
+		time.Sleep(2 * time.Millisecond) // the clock of a new shard starts at 0, which means "no write"
+		m.putAll(1)
 		taken := old.mustCreate()
 		k := old.sharing(testcluster.Options{Engine: engine, Shards: 3, Replication: 1})
 		k.restored(snapshot.MetadataKey(old.Node(0).Identity().Cluster, taken.Number))
@@ -343,7 +345,18 @@ func TestShardLostAfterARestoreContinuesFromTheRestoredCheckpoint(t *testing.T) 
 		before := m.topology()
 		m.putAll(2)
 
-		plan := m.recoverFrom(m.lose(2))
+		req := m.lose(2)
+		// A new leader's clock starts at the restored one, so its first writes may not be stamped later.
+		eventually(t, "a kept shard has a newer write", func() bool {
+			for i := range spreadKeys {
+				if m.shardOfKey(before, spreadKey(i)).Replicas[0].Node != "n3" {
+					m.putKey(spreadKey(i), 2)
+				}
+			}
+			plan := m.requestRecovery(dryRun(req))
+			return plan.Steps[1].LastWriteMs > stepFrom(t, plan, recovery.FromCheckpoint).LastWriteMs
+		})
+		plan := m.recoverFrom(req)
 		lost, kept := stepFrom(t, plan, recovery.FromCheckpoint), plan.Steps[1]
 		if !lost.Restored || lost.Checkpoint != taken.Number || lost.LastWriteMs == 0 ||
 			lost.LastWriteMs >= kept.LastWriteMs {
