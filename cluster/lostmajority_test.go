@@ -335,9 +335,13 @@ func TestShardLostAfterARestoreContinuesFromTheRestoredCheckpoint(t *testing.T) 
 	t.Parallel()
 	eachEngine(t, func(t *testing.T, engine string) {
 		old, m, _ := newUnreplicated(t, engine)
-		m.putAll(1)
-		time.Sleep(2 * time.Millisecond) // the clock of a new shard starts at 0, which means "no write"
-		m.putAll(1)
+		eventually(t, "each shard's clock has left 0, which means that there was no write", func() bool {
+			m.putAll(1)
+			return !slices.ContainsFunc(m.topology().Shards, func(s cluster.ShardInfo) bool {
+				hashes, err := m.Node(0).HashShard(m.ctx(), s.ID)
+				return err != nil || hashes[0].ClockMs == 0
+			})
+		})
 		taken := old.mustCreate()
 		k := old.sharing(testcluster.Options{Engine: engine, Shards: 3, Replication: 1})
 		k.restored(snapshot.MetadataKey(old.Node(0).Identity().Cluster, taken.Number))
