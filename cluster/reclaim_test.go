@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"context"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -22,6 +23,7 @@ import (
 	"github.com/keelstate/keelstate/internal/jobs/flinkfmt"
 	"github.com/keelstate/keelstate/internal/state/branch"
 	"github.com/keelstate/keelstate/internal/testcluster"
+	"github.com/keelstate/keelstate/raftfsm"
 )
 
 const jobPartitions = 32
@@ -92,6 +94,48 @@ func TestTheSpaceOfAReleasedJobReturnsOnEveryNode(t *testing.T) {
 	k.Start(f)
 	k.awaitAtMost(8)
 	k.checkHashes()
+}
+
+func TestTheSpaceOfAReleasedJobReturnsAfterASplitAndAgainAfterARollback(t *testing.T) {
+	t.Parallel()
+	k := newCheckpointKit(t, testcluster.Options{Engine: "rocks"})
+	m, id := &members{k.kit, 0}, k.declareBranched()
+	k.storeJob(id, "stays", 2)
+	k.storeJob(id, "goes", 24)
+	m.reshape(splitOf(1))
+	withBoth := k.mustCreate()
+	release := func(job string) {
+		for p := range jobPartitions {
+			call := jobCall(id, job, p, branch.Call{Action: branch.Release, Mark: "m"})
+			m.atLeaderOf(string(call.Key), func(ctx context.Context, leader *cluster.Node, r cluster.Route) error {
+				done := make(chan raftfsm.Result, 1)
+				leader.Submit(ctx, r, &raftfsm.Request{Mutations: []raftfsm.Mutation{{Mutation: call}}},
+					func(res raftfsm.Result) { done <- res })
+				res := <-done
+				return res.Failure()
+			})
+		}
+	}
+	wantWhole := func(job string, mib int) {
+		for p := range jobPartitions {
+			q := state.Query{State: id, Kind: state.QueryBranchRange, Key: fmt.Append(nil, job, p), Limit: 1000,
+				KeysOnly: true, Branch: &state.BranchQuery{Mark: "m"}}
+			m.atLeaderOf(string(q.Key), func(ctx context.Context, leader *cluster.Node, r cluster.Route) error {
+				reply, err := leader.Read(ctx, &cluster.ReadRequest{Route: r, Queries: []state.Query{q}})
+				if err == nil && len(reply.Answers[0].Entries) != mib<<10/jobPartitions {
+					t.Fatalf("%s has %d rows: %v", q.Key, len(reply.Answers[0].Entries), reply.Errs[0])
+				}
+				return err
+			})
+		}
+	}
+	release("goes")
+	k.awaitAtMost(10)
+	m.rollBackTo(withBoth.Number)
+	wantWhole("goes", 24)
+	release("goes")
+	k.awaitAtMost(10)
+	wantWhole("stays", 2)
 }
 
 func TestTheSpaceOfAReleasedJobReturnsOnAFullDisk(t *testing.T) {

@@ -52,6 +52,10 @@ func (r *Replica) checkSpace() {
 	r.Spawn(func() {
 		r.reclaiming.Lock()
 		defer r.reclaiming.Unlock()
+		// A quiet shard takes no further snapshot, which would remove one that a peer was fetching.
+		if err := r.snaps.Reap(); err != nil {
+			r.Logger.Debug("removing old snapshots", "error", err)
+		}
 		if err := r.freeWaste(); err != nil && r.Ctx.Err() == nil {
 			r.Logger.Warn("freeing the space of removed data", "error", r.Suspect(err))
 		}

@@ -218,7 +218,10 @@ func (r *Replica) settleRange(h *raftfsm.Header) error {
 	if err != nil {
 		return err
 	}
-	return r.snaps.KeepOnlyNewest(h.RangeIndex)
+	if all, err = r.snaps.List(); err == nil && (len(all) == 0 || all[0].Index <= h.RangeIndex) {
+		err = fmt.Errorf("there is no snapshot after entry %d yet: %w", h.RangeIndex, base.ErrNotReady)
+	}
+	return err
 }
 
 func (r *Replica) trim(h *raftfsm.Header) error {

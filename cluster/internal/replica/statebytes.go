@@ -10,7 +10,6 @@ import (
 	"github.com/keelstate/keelstate/cluster/internal/disk"
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/internal/base"
-	"github.com/keelstate/keelstate/internal/store/accel"
 )
 
 // InOffice says whether the replica leads and takes writes.
@@ -32,10 +31,7 @@ func (r *Replica) StateBytes(states []*meta.Declaration) (stored, buffered map[s
 	for _, d := range states {
 		id := engine.FamilyID(d.ID)
 		stored[d.Keyspace] += stats.ByFamilyBytes[id]
-		buffered[d.Keyspace] += stats.ByFamilyMemtableBytes[id]
-		if cached, ok := store.(*accel.Store); ok {
-			buffered[d.Keyspace] += cached.PendingBytes(id)
-		}
+		buffered[d.Keyspace] += unflushed(store, &stats, id)
 	}
 	return stored, buffered, nil
 }

@@ -47,11 +47,17 @@ type Store struct {
 	// remove takes a directory away, for good.
 	remove func(path string) error
 
+	// mu also keeps a snapshot from being removed while the snapshots are listed.
 	mu struct {
 		sync.Mutex
-		// served is when files of a snapshot were last asked for by a peer; such
-		// a snapshot is not reaped for serveGrace.
-		served map[string]time.Time
+		// readers counts the open streams by snapshot. Raft keeps one open until a peer has
+		// fetched the files, or this replica has installed them.
+		readers map[string]int
+		// published is the snapshot that was made last, which Raft may be about to install. It
+		// need not be the newest: that may be one whose restore failed.
+		published string
+		// unsynced says that a power loss may still take it, so the older ones must stay.
+		unsynced bool
 		// busy counts the fetches that run, by directory name.
 		busy map[string]int
 	}
@@ -61,8 +67,6 @@ const (
 	snapMetaVersion = 1
 	// retainSnapshots is how many newest snapshots are kept.
 	retainSnapshots = 1
-	// serveGrace keeps a snapshot that a peer is fetching.
-	serveGrace = 2 * time.Minute
 	// MaxManifestBytes bounds a manifest from Raft's stream.
 	MaxManifestBytes = 16 << 20
 )
@@ -84,7 +88,7 @@ type snapMeta struct {
 // the directories that go.
 func Open(dir string, logger *slog.Logger, remove func(path string) error) (*Store, error) {
 	s := &Store{dir: dir, logger: logger, Hashes: snapshot.NewHashCache(), remove: remove}
-	s.mu.served = map[string]time.Time{}
+	s.mu.readers = map[string]int{}
 	s.mu.busy = map[string]int{}
 	if err := s.MakeDirs(); err != nil {
 		return nil, err
@@ -169,6 +173,12 @@ func (s *Store) List() ([]*raft.SnapshotMeta, error) {
 }
 
 func (s *Store) list() ([]*snapMeta, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.listLocked()
+}
+
+func (s *Store) listLocked() ([]*snapMeta, error) {
 	names, err := datadir.DirNames(s.snapshots())
 	if err != nil {
 		return nil, fmt.Errorf("listing snapshots: %w", err)
@@ -224,8 +234,10 @@ func parseSnapMeta(raw []byte) (*snapMeta, error) {
 	return m, nil
 }
 
-// Open implements raft.SnapshotStore: the stream is the manifest.
+// Open implements raft.SnapshotStore: the stream is the manifest. The snapshot stays until it is closed.
 func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	m, err := s.readMeta(id)
 	if err != nil {
 		return nil, nil, err
@@ -234,12 +246,25 @@ func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	// A peer that is sent this snapshot will ask for its files.
-	s.mu.Lock()
-	s.mu.served[id] = time.Now()
-	s.mu.Unlock()
+	s.mu.readers[id]++
 	m.Raft.Size = int64(len(manifest))
-	return m.Raft, io.NopCloser(bytes.NewReader(manifest)), nil
+	return m.Raft, stream{bytes.NewReader(manifest), sync.OnceFunc(func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if s.mu.readers[id]--; s.mu.readers[id] == 0 {
+			delete(s.mu.readers, id)
+		}
+	})}, nil
+}
+
+type stream struct {
+	io.Reader
+	release func()
+}
+
+func (s stream) Close() error {
+	s.release()
+	return nil
 }
 
 func (s *Store) readManifest(m *snapMeta) ([]byte, error) {
@@ -283,43 +308,42 @@ func (s *Store) FilesOf(sum string) (string, error) {
 	}
 	for _, m := range all {
 		if m.ManifestSHA256 == sum {
-			s.mu.Lock()
-			s.mu.served[m.Raft.ID] = time.Now()
-			s.mu.Unlock()
 			return filepath.Join(s.snapshots(), m.Raft.ID, "files"), nil
 		}
 	}
 	return "", fmt.Errorf("snapshot with manifest %.12s: %w", sum, base.ErrNotFound)
 }
 
-// reap removes all but the newest snapshots, except what peers are fetching
-// and those named in keep.
-func (s *Store) reap(keep ...string) error {
-	all, err := s.list()
-	if err != nil {
-		return err
-	}
-	var errs []error
-	for _, m := range all[min(retainSnapshots, len(all)):] {
-		s.mu.Lock()
-		busy := time.Since(s.mu.served[m.Raft.ID]) < serveGrace || slices.Contains(keep, m.Raft.ID)
-		if !busy {
-			delete(s.mu.served, m.Raft.ID)
-		}
-		s.mu.Unlock()
-		if busy {
-			continue
-		}
-		// Renamed first, so that a crash never leaves a part of a snapshot.
-		dead := filepath.Join(s.snapshots(), "tmp-dead-"+m.Raft.ID)
-		if err := os.Rename(filepath.Join(s.snapshots(), m.Raft.ID), dead); err != nil {
-			errs = append(errs, err)
-			continue
-		}
+// Reap removes all but the newest snapshots, except those that are being sent or installed.
+func (s *Store) Reap() error {
+	dead, err := s.bury()
+	for _, dir := range dead {
 		failpoint.Hit("cluster.snapshot.reap")
-		errs = append(errs, s.remove(dead))
+		err = errors.Join(err, s.remove(dir))
 	}
-	return errors.Join(errs...)
+	return err
+}
+
+// bury renames what Reap removes, so that a crash never leaves a part of a snapshot.
+func (s *Store) bury() (dead []string, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mu.unsynced {
+		return nil, nil
+	}
+	all, err := s.listLocked()
+	for _, m := range all[min(retainSnapshots, len(all)):] {
+		id := m.Raft.ID
+		if s.mu.readers[id] > 0 || id == s.mu.published {
+			continue
+		}
+		dir := filepath.Join(s.snapshots(), "tmp-dead-"+id)
+		if err := os.Rename(filepath.Join(s.snapshots(), id), dir); err != nil {
+			return dead, err
+		}
+		dead = append(dead, dir)
+	}
+	return dead, err
 }
 
 // snapSink collects a manifest and publishes the snapshot on Close.
@@ -361,8 +385,7 @@ func (k *snapSink) Close() error {
 	if err := k.fill(tmp, raw, manifest); err != nil {
 		return errors.Join(fmt.Errorf("closing snapshot %s: %w", k.meta.ID, err), os.RemoveAll(tmp))
 	}
-	// This one need not be the newest: that may be one whose restore failed.
-	if err := s.reap(k.meta.ID); err != nil {
+	if err := s.Reap(); err != nil {
 		s.logger.Warn("removing old snapshots", "error", err)
 	}
 	// Fetches that were given up: this snapshot is newer than theirs. One that
@@ -430,11 +453,27 @@ func (k *snapSink) fill(tmp string, raw []byte, manifest *snapshot.Manifest) err
 	if err := failpoint.Err("cluster.snapshot.before-rename"); err != nil {
 		return err
 	}
-	if err := os.Rename(tmp, filepath.Join(s.snapshots(), k.meta.ID)); err != nil {
+	return s.publish(tmp, k.meta.ID)
+}
+
+func (s *Store) publish(tmp, id string) error {
+	s.mu.Lock()
+	err := os.Rename(tmp, filepath.Join(s.snapshots(), id))
+	if err == nil {
+		s.mu.published, s.mu.unsynced = id, true
+	}
+	s.mu.Unlock()
+	if err != nil {
 		return err
 	}
 	failpoint.Hit("cluster.snapshot.before-dir-sync")
-	return vfs.OS.SyncDir(s.snapshots())
+	err = vfs.OS.SyncDir(s.snapshots())
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err == nil && s.mu.published == id {
+		s.mu.unsynced = false
+	}
+	return err
 }
 
 // checkSizes makes sure, cheaply, that the prepared files are those of the
@@ -475,22 +514,6 @@ func (s *Store) Stage(ctx context.Context, checkpoint string, m *snapshot.Manife
 		return nil, fmt.Errorf("staging checkpoint: %w", err)
 	}
 	return raw, vfs.OS.SyncDir(s.Incoming())
-}
-
-// KeepOnlyNewest removes the older snapshots, if the newest is after an index. A quiet shard
-// would keep them for ever. A peer that is fetching one starts again with the newest.
-func (s *Store) KeepOnlyNewest(after uint64) error {
-	all, err := s.list()
-	if err != nil {
-		return err
-	}
-	if len(all) == 0 || all[0].Raft.Index <= after {
-		return fmt.Errorf("there is no snapshot after entry %d yet: %w", after, base.ErrNotReady)
-	}
-	for _, m := range all[1:] {
-		err = errors.Join(err, s.remove(filepath.Join(s.snapshots(), m.Raft.ID)))
-	}
-	return err
 }
 
 // NewestIn is Newest for the directory of a replica that is not open. It returns the Raft index.

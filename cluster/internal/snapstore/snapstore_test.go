@@ -13,8 +13,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -217,36 +217,67 @@ func TestSnapSinkFailsWithoutATrace(t *testing.T) {
 	}
 }
 
-// A snapshot that a peer is fetching stays until it was quiet for a while.
+func wantAfterReap(t *testing.T, s *Store, want ...string) {
+	t.Helper()
+	if err := s.Reap(); err != nil {
+		t.Fatal(err)
+	}
+	if got := ids(t, s); !slices.Equal(got, want) {
+		t.Fatalf("the snapshots are %v, not %v", got, want)
+	}
+}
+
+// A snapshot stays until the last peer has fetched it, and no longer.
 func TestSnapStoreReapSparesWhatIsServed(t *testing.T) {
 	s := newSnapStore(t, t.TempDir())
-	old, raw := makeSnapshot(t, s, 10)
-	if _, err := s.FilesOf(ManifestSum(raw)); err != nil {
+	old, _ := makeSnapshot(t, s, 10)
+	_, first, err1 := s.Open(old)
+	_, second, err2 := s.Open(old)
+	if err := errors.Join(err1, err2); err != nil {
 		t.Fatal(err)
 	}
 	next, _ := makeSnapshot(t, s, 20)
-	if got := ids(t, s); !slices.Equal(got, []string{next, old}) {
-		t.Fatalf("while it is served: %v", got)
-	}
-	_, rc, err := s.Open(next) // sent to a peer: it will ask for the files
-	if err != nil {
+	wantAfterReap(t, s, next, old)
+	if err := errors.Join(first.Close(), first.Close()); err != nil {
 		t.Fatal(err)
 	}
-	if err := rc.Close(); err != nil {
+	wantAfterReap(t, s, next, old)
+	if err := second.Close(); err != nil {
 		t.Fatal(err)
 	}
-	s.mu.Lock()
-	s.mu.served[old] = time.Now().Add(-serveGrace - time.Second)
-	s.mu.Unlock()
-	newest, _ := makeSnapshot(t, s, 30)
-	if got := ids(t, s); !slices.Equal(got, []string{newest, next}) {
-		t.Fatalf("after the grace: %v", got)
+	wantAfterReap(t, s, next)
+	if len(s.mu.readers) > 0 {
+		t.Error("the table of readers grows for ever")
 	}
-	s.mu.Lock()
-	_, kept := s.mu.served[old]
-	s.mu.Unlock()
-	if kept {
-		t.Error("the table of served snapshots grows for ever")
+}
+
+func TestSnapStoreReapSparesWhatIsAboutToBeInstalled(t *testing.T) {
+	dir := t.TempDir()
+	s := newSnapStore(t, dir)
+	failed, _ := makeSnapshot(t, s, 20)
+	sent, _ := makeSnapshot(t, s, 10)
+	wantAfterReap(t, s, failed, sent)
+	wantAfterReap(t, newSnapStore(t, dir), failed)
+}
+
+// A snapshot that disappears during a listing would look like damage.
+func TestSnapStoreListsWhileSnapshotsAreReplaced(t *testing.T) {
+	s := newSnapStore(t, t.TempDir())
+	makeSnapshot(t, s, 1)
+	ctx, stop := context.WithCancel(t.Context())
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer stop()
+	wg.Go(func() {
+		for ctx.Err() == nil {
+			if all, err := s.List(); errors.Join(err, s.Reap()) != nil || len(all) == 0 {
+				t.Errorf("%d snapshots, %v", len(all), err)
+				return
+			}
+		}
+	})
+	for i := range uint64(50) {
+		makeSnapshot(t, s, 2+i)
 	}
 }
 
