@@ -279,6 +279,22 @@ func TestRestartedSurvivorsKeepAHeldShardClosed(t *testing.T) {
 	})
 }
 
+func TestAHoldIsStoredOnlyFromClusterVersion5(t *testing.T) {
+	for version, stored := range map[int]bool{meta.Version4: false, meta.Version5: true} {
+		simulatedRun(t, fmt.Sprint(version), func(t *testing.T) {
+			k := newKit(t, testcluster.Options{Nodes: 1,
+				Configure: func(_ int, o *cluster.Options) { o.MaxClusterVersion = version }})
+			if err := k.Node(0).HoldForRecovery(1, 1); err != nil {
+				t.Fatal(err)
+			}
+			_, err := os.Stat(filepath.Join(k.Dir(0), "HOLD"))
+			if got := k.Node(0).Identity().Version; stored != (err == nil) || got != version {
+				t.Fatalf("the directory has version %d; its hold: %v", got, err)
+			}
+		})
+	}
+}
+
 func TestHealthyShardInTheMiddleOfAMoveKeepsItsGroup(t *testing.T) {
 	t.Parallel()
 	m := newMidway(t, testcluster.Options{})

@@ -25,15 +25,26 @@ func goldenSurvey() *Survey {
 
 func TestGoldenCalls(t *testing.T) {
 	nodes := []base.NodeID{"n2"}
-	got, err := json.MarshalIndent([]any{
+	wantGolden(t, "testdata/golden/v1/calls.json",
 		message{Survey: &surveyRequest{Lost: nodes, Copies: true}}, goldenSurvey(),
 		message{Hold: &hold{Incarnation: 2, Muted: []base.GroupID{1}}},
 		message{Recover: &Request{Lost: nodes, DryRun: true, AllowEmpty: true}},
 		Plan{Operation: 7, Incarnation: 2, Notes: []string{"n"},
 			Steps: []Step{{Group: 1, Next: 3, Range: rangeOf(0, 8), From: FromCheckpoint, Node: "n1", Checkpoint: 4, MayLoseWrites: true}}},
 		meta.RecoverySpec{Lost: nodes, FirstSession: 5},
-	}, "", " ")
-	const path = "testdata/golden/v1/calls.json"
+	)
+}
+
+func TestGoldenLastWrites(t *testing.T) {
+	survey := goldenSurvey()
+	survey.Copies[0].LastWriteMs = 1700000000000
+	wantGolden(t, "testdata/golden/v5/calls.json", survey, Plan{Steps: []Step{{Group: 1, Next: 3,
+		Range: rangeOf(0, 8), From: FromCheckpoint, Checkpoint: 4, Restored: true, LastWriteMs: 1700000000000}}})
+}
+
+func wantGolden(t *testing.T, path string, messages ...any) {
+	t.Helper()
+	got, err := json.MarshalIndent(messages, "", " ")
 	if err == nil && *rewrite {
 		err = os.WriteFile(path, got, 0o600)
 	}

@@ -119,14 +119,26 @@ func (m *Manager) storeHold(h hold) error {
 		}
 		return nil
 	}
+	if !m.storesHolds() {
+		return m.host.LockVersion(meta.Version4)
+	}
 	raw, err := json.Marshal(storedHold{holdVersion, h})
-	if err == nil {
-		err = m.host.LockVersion(meta.Version4)
+	if err == nil { // the metadata may be ahead of the directory's identity
+		err = m.host.LockVersion(meta.Version5)
 	}
 	if err != nil {
 		return err
 	}
 	return datadir.WriteFileDurably(path, raw)
+}
+
+func (m *Manager) storesHolds() bool {
+	s, err := m.host.System()
+	if err != nil {
+		return false
+	}
+	v, err := s.View()
+	return err == nil && v.Cluster() != nil && v.Version() >= meta.Version5
 }
 
 // endHold ends a hold whose recovery is in the metadata, or whose time is over. Only current metadata
