@@ -119,6 +119,9 @@ func (m *meter) add(from source, t traffic, nowMs uint64) {
 	defer m.mu.Unlock()
 	ring := m.traffic[from]
 	if ring == nil {
+		if len(m.traffic) >= maxSeries {
+			return
+		}
 		ring = &[slots]slot{}
 		m.traffic[from] = ring
 	}
