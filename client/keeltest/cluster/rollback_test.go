@@ -14,6 +14,7 @@ import (
 
 	"github.com/keelstate/keelstate/api/keelstatepb"
 	keel "github.com/keelstate/keelstate/client"
+	node "github.com/keelstate/keelstate/cluster"
 )
 
 // checkpoint makes a checkpoint and returns its number.
@@ -189,4 +190,25 @@ func holding(t *testing.T, ctx context.Context, k *keel.Client, lists int) map[i
 		}
 	}
 	return out
+}
+
+func TestClientGuardsARollbackWhereTheNodesDoNot(t *testing.T) {
+	t.Parallel()
+	c := newConfigured(t, Options{Nodes: 1}, func(o *node.Options) { o.MaxClusterVersion = 4 })
+	ctx, k := t.Context(), c.Client()
+	_, branchedErr := keel.DeclareBranched(ctx, k.Keyspace("flink", keel.String.Type()), "jobs")
+	_, jobErr := keel.DeclareJob(ctx, k.Keyspace("billing", keel.String.Type()), "invoices")
+	if err := errors.Join(branchedErr, jobErr); err != nil {
+		t.Fatal(err)
+	}
+	number := checkpoint(t, ctx, k)
+	for own, harmed := range map[string]string{"flink": "billing/invoices", "billing": "flink/jobs"} {
+		err := k.RollBack(ctx, number, keel.SparingOtherJobs(own))
+		if !errors.Is(err, keel.ErrPrecondition) || !strings.Contains(err.Error(), harmed) {
+			t.Errorf("sparing all but %s: %v", own, err)
+		}
+	}
+	if err := k.RollBack(ctx, number, keel.SparingOtherJobs("flink", "billing")); err != nil {
+		t.Error(err)
+	}
 }
