@@ -132,8 +132,8 @@ func (l Layout) readBranched(r engine.Reader, q *Query, cell []byte) (a Answer, 
 		if !page.take(len(row.Key) + len(row.Value)) {
 			return false
 		}
-		a.Entries, a.Found = append(a.Entries, Entry{UserKey: row.Key, Value: row.Value, Null: row.Absent}), a.Found ||
-			!row.Absent
+		a.Entries = append(a.Entries, Entry{UserKey: row.Key, Value: row.Value, Null: row.Absent})
+		a.Found = a.Found || !row.Absent
 		return true
 	}
 	if q.Kind == QueryBranchRange {
@@ -207,16 +207,16 @@ func (l Layout) scanHolders(r engine.Reader, d *Declaration, q *ScanQuery) (item
 			return true
 		}
 		var k ParsedKey
-		if k, failed = l.ParsePartition(rec.Partition); failed != nil || q.Filter &&
-			!k.Namespace.equal(q.Namespace) {
+		k, failed = l.ParsePartition(rec.Partition)
+		if failed != nil || q.Filter && !k.Namespace.equal(q.Namespace) {
 			return failed == nil
 		}
 		if !page.take(len(rec.Key) + len(rec.Holder.Label)) {
 			next = append([]byte{cursorVersion, cursorHolders}, last...)
 			return false
 		}
-		items, last = append(items, ScanItem{Group: k.Group, Key: k.Key, Namespace: k.Namespace, Holder: rec.Holder}),
-			append(last[:0], rec.Key...)
+		items = append(items, ScanItem{Group: k.Group, Key: k.Key, Namespace: k.Namespace, Holder: rec.Holder})
+		last = append(last[:0], rec.Key...)
 		return true
 	})
 	if err == nil {

@@ -111,8 +111,8 @@ func (p *planner) chooseCopies() {
 	p.best = make([]*Copy, p.view.Cluster().KeyGroups)
 	for i := range copies {
 		c := &copies[i]
-		r.Incarnation, r.Epoch, p.nextID = max(r.Incarnation, c.Age.Incarnation), max(r.Epoch, c.Age.Epoch),
-			max(p.nextID, c.Group+1, c.Child+1)
+		r.Incarnation, r.Epoch = max(r.Incarnation, c.Age.Incarnation), max(r.Epoch, c.Age.Epoch)
+		p.nextID = max(p.nextID, c.Group+1, c.Child+1)
 		for g := int(c.Range.Lo); g < min(int(c.Range.Hi), len(p.best)); g++ {
 			if have := p.best[g]; have == nil ||
 				cmp.Or(c.Age.compare(have.Age), p.preference(c)-p.preference(have)) > 0 {
@@ -186,8 +186,7 @@ func (p *planner) keep(have *meta.Shard) {
 	}
 	p.recovery.Shards = append(p.recovery.Shards, rec)
 	p.Steps = append(p.Steps, Step{Group: rec.ID, Next: rec.ID, Range: rangeOf(rec.Lo, rec.Hi), From: FromMajority,
-		MayLoseWrites: p.halfRolledBack(),
-		LastWriteMs:   p.lastWrite(rec.Lo, rec.Hi)})
+		MayLoseWrites: p.halfRolledBack(), LastWriteMs: p.lastWrite(rec.Lo, rec.Hi)})
 }
 
 // lastWrite is the newest among the sources of some key groups.
@@ -231,9 +230,8 @@ func sourceOf(c *Copy) meta.ShardSource {
 
 func (p *planner) addShard(old *meta.Shard, lo, hi int, source meta.ShardSource) {
 	step := Step{Group: old.ID, Next: p.nextID, Range: rangeOf(lo, hi), From: FromReplica,
-		Checkpoint:    source.Checkpoint,
-		MayLoseWrites: !p.isComplete(p.best[lo]) || p.halfRolledBack(), Restored: source.Restored,
-		LastWriteMs: p.lastWrite(lo, hi)}
+		Checkpoint: source.Checkpoint, Restored: source.Restored, LastWriteMs: p.lastWrite(lo, hi),
+		MayLoseWrites: !p.isComplete(p.best[lo]) || p.halfRolledBack()}
 	if source.Node == "" {
 		if source.Node, step.From = p.builder(old), FromCheckpoint; source.Checkpoint == 0 {
 			step.From = FromNothing

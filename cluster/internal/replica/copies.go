@@ -101,8 +101,8 @@ func (n *Manager) keptCopy(ctx context.Context, kept string) (copies []recovery.
 		if err == nil {
 			c := copyOf(meta.ShardSource{Node: n.opts.NodeID, Kept: kept}, header,
 				raftgroup.Position{Term: header.AppliedTerm, Index: header.AppliedIndex})
-			if child, err := strconv.ParseUint(strings.TrimSuffix(strings.TrimPrefix(kept, "groups/"), "/split"), 10,
-				64); err == nil {
+			name := strings.TrimSuffix(strings.TrimPrefix(kept, "groups/"), "/split")
+			if child, err := strconv.ParseUint(name, 10, 64); err == nil {
 				c.Child = base.GroupID(child)
 			}
 			copies = append(copies, c)
