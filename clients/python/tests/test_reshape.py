@@ -8,7 +8,7 @@ from keelstate._topology import Layout, Span
 from keelstate.v1 import jobs_pb2
 from keelstate.v1 import state_pb2 as pb
 from support import NodeTest, until
-from tap import LOSE_ANSWER, LOSE_REQUEST, PASS, Tap, break_scans_after_a_page
+from tap import LOSE_ANSWER, LOSE_REQUEST, PASS, Tap, break_scans_after_a_page, refusal
 
 KEYS = [f"key {n}" for n in range(40)]
 
@@ -54,6 +54,19 @@ class Reshape(NodeTest):
         self.check()
         self.assertEqual([[part.replayed for part in pending.wait().parts] for pending in self.started],
                          [[True] * 3] * 4 + [[False] * 3] * 4)
+
+    def test_split_keeps_the_patience_that_a_quota_has_given(self):
+        writer, throttled = self.client._api.writer, refusal("overloaded", field="quota", retryable=True)
+        self.start(1, throttled)
+        self.tap.heal()
+        self.check()
+        self.start(1, LOSE_REQUEST)
+        self.reshape("split", 1)
+        until(lambda: len(writer._lanes) == 3)
+        renewed = [lane.renewed for lane in writer._lanes.values()]
+        self.tap.heal()
+        self.check()
+        self.assertGreater(min(renewed), 0)
 
     def test_merge_of_shards_that_are_not_equally_far(self):
         self.start(6, lambda r: LOSE_ANSWER if r.shard == 2 or r.sequence <= 4 else LOSE_REQUEST)

@@ -218,8 +218,15 @@ class Lane:
         """End a write of an abandoned lane."""
         self._resolve(write, why, write.maybe)
 
+    def _inherit(self, old: "Lane") -> None:
+        """Keep the patience that a quota has given to a lane that a split or merge has ended."""
+        self.renewed = max(self.renewed, old.renewed)
+        self._throttled_until = max(self._throttled_until, old._throttled_until)
+
     def adopt(self, part: Part, old: Write, siblings: int, divided: bool) -> Write:
         """Continue a part of a write whose shard was split or merged, under the same number."""
+        if old.lane:
+            self._inherit(old.lane)
         write = Write(part, old.number, old.owner)
         write.maybe, write.piece = old.maybe, old.piece or siblings > 1
         # After a merge the shard may have a record of the number from one side only.
