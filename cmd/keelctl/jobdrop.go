@@ -26,7 +26,7 @@ func (a *app) jobDrop() *cobra.Command {
 		Long: `drop says what it will remove, asks for the job's id on a terminal, and removes it. None of the
 job's checkpoints and resume points restores afterwards; its savepoints do. JOB is its id or name.
 
-It refuses a job that runs, and one whose checkpoint a new job still needs for a restart.
+It refuses a job that runs or keeps restarting, and one whose checkpoint a new job still needs.
 A job that Flink is about to restart has no tasks for a moment, so cancel it in Flink first.`,
 		Example: "  keelctl job drop billing --dry-run\n  keelctl job drop 7b0c5c1e9f2a4d68b3e1a0c4d5f67890 " +
 			"--yes",

@@ -47,7 +47,7 @@ func (a *app) withWholePoints(ctx context.Context, q *markQuery, marks []*mark) 
 			continue // it is gone
 		}
 		switch j := reply.GetJobs()[at]; {
-		case !j.GetRunning():
+		case !j.GetRunning() && !slices.Contains(j.GetAlerts(), "stalled"): // that one is between two restarts
 			application := [2]string{j.GetKeyspace(), j.GetState()}
 			points[application] = append(points[application], m.ID)
 		case len(q.ids) > 0:

@@ -34,6 +34,11 @@ type Alert struct {
 	Command string    `json:"command,omitempty"`
 }
 
+// looping is for how long a Flink job has kept starting without a checkpoint.
+func (j *Job) looping() time.Duration {
+	return age(max(j.part.Restarts.FirstMs, j.ProgressMs), j.part.Restarts.LastMs)
+}
+
 // alerts needs a survey that is not partial. hasPoints says that the cluster version allows them.
 func (j *Job) alerts(nowMs uint64, hasPoints bool) (out []Alert) {
 	if !j.Flink() {
@@ -49,8 +54,8 @@ func (j *Job) alerts(nowMs uint64, hasPoints bool) (out []Alert) {
 	if r != nil {
 		checkpointsEvery, pointsEvery = duration(r.CheckpointIntervalMs), duration(r.IntervalMs)
 	}
-	restarts, idle := j.part.Restarts, age(j.ProgressMs, nowMs)
-	if looping := age(max(restarts.FirstMs, j.ProgressMs), restarts.LastMs); looping > patience {
+	idle := age(j.ProgressMs, nowMs)
+	if looping := j.looping(); looping > patience {
 		out = append(out, Alert{Kind: Stalled, Title: "A job is stalled",
 			Cause:   fmt.Sprintf("%s has kept restarting for %v without a checkpoint", j, looping.Round(time.Minute)),
 			Remedy:  "See its exceptions in Flink. If its checkpoint is gone, resume it from a point:",

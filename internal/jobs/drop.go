@@ -51,6 +51,10 @@ func checkDrop(job *Job, all []*Job) error {
 		return refuse("%s is running; cancel it in Flink first. If its TaskManagers were killed, "+
 			"it counts as running until their sessions end, which takes a minute", job)
 	}
+	if job.looping() > patience {
+		return refuse("%s keeps restarting, and each attempt needs these marks; cancel it in Flink first. "+
+			"It counts as restarting for %v after its last attempt", job, duration(restartGapMs))
+	}
 	for _, other := range all {
 		if other.mayRestoreFrom(job) {
 			return refuse("%s has continued its state and has completed no checkpoint yet, so a restart needs "+

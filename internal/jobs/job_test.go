@@ -66,6 +66,18 @@ func TestAlerts(t *testing.T) {
 	}
 }
 
+func TestAJobBetweenTheRestartsOfALoopIsNotDropped(t *testing.T) {
+	j := job(1, false)
+	j.part.Restarts = starts{minuteMs, 20 * minuteMs}
+	if err := checkDrop(j, []*Job{j}); !errors.Is(err, base.ErrPrecondition) {
+		t.Errorf("without a checkpoint since: %v", err)
+	}
+	j.ProgressMs = 21 * minuteMs
+	if err := checkDrop(j, []*Job{j}); err != nil {
+		t.Errorf("after it has recovered and ended: %v", err)
+	}
+}
+
 func TestMarksBeyondTheRetainedCheckpointsAreUnreferenced(t *testing.T) {
 	j := job(1, true, point("p", 5, func(p *Point) { p.record.RetainedCheckpoints = 2 }))
 	j.part.Completed = 4
