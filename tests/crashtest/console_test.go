@@ -80,6 +80,8 @@ func showJobsInTheConsole(c *nodes, b *browser) {
 	b.expectCount("#job-table i", 0)
 	b.expectText("#problems", `Marks pile up.*<i>fraud</i>`)
 	b.expectText("#health", "Healthy")
+	b.expectText("#attention", "^1 job needs attention$")
+	b.expect("document.title", "Keelstate: healthy, 1 job needs attention")
 }
 
 func (c *nodes) succeed(args ...string) {
@@ -145,6 +147,7 @@ func TestKillAndSplitInTheConsole(t *testing.T) {
 	}
 	b.screenshot("healthy")
 	b.expectCount("#job-table table", 0)
+	b.expect("document.title", "^Keelstate: healthy$")
 	showJobsInTheConsole(c, b)
 	b.screenshot("jobs")
 

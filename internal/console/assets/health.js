@@ -6,16 +6,28 @@ import { voting } from "./shards.js";
 
 const TONES = { healthy: "good", degraded: "warn", unavailable: "bad", "not initialized": "info", disconnected: "bad" };
 
-/** @param {keyof typeof TONES} health */
-export function showVerdict(health) {
+/**
+ * @param {keyof typeof TONES} health
+ * @param {string} attention is about the jobs, which can be in trouble on a healthy cluster.
+ */
+export function showVerdict(health, attention = "") {
   show("health", health);
   byId("health").className = TONES[health];
-  document.title = `Keelstate: ${health}`;
+  show("attention", attention);
+  byId("attention").hidden = !attention;
+  document.title = `Keelstate: ${health}${attention && `, ${attention}`}`;
+}
+
+/** @param {Overview} overview */
+function troubledJobs({ jobs: { rows = [], total } }) {
+  const n = rows.filter((job) => job.alerts?.length || job.refused).length;
+  if (n <= 1) return n ? "1 job needs attention" : "";
+  return `${n}${n === rows.length && total > n ? " or more" : ""} jobs need attention`;
 }
 
 /** @param {Overview} o */
 export function showHealth(o) {
-  showVerdict(o.health);
+  showVerdict(o.health, troubledJobs(o));
   show("identity", o.cluster ? `cluster ${o.cluster} · engine ${o.engine} · seen from ${o.answeredBy}` : `node ${o.answeredBy}`);
   show("problems", ...(o.problems ?? []).map(problem));
 }
