@@ -56,7 +56,8 @@ func flinkProgram(t *testing.T, jar, class string) *exec.Cmd {
 		t.Fatalf("%v; run make flink-jar, or build/baseline.sh for a released jar", err)
 	}
 	path := strings.Join([]string{filepath.Join(binaries, "classes"), jar, flinkLibraries}, ":")
-	return javaCommand(t, "-cp", path, "io.keelstate.compat."+class)
+	return javaCommand(t, "-Dlog4j2.configurationFile=../../flink/compat/log4j2.properties", "-cp", path,
+		"io.keelstate.compat."+class)
 }
 
 // flinkJob is a JVM that runs one job after another against a node. Driver.java lists its commands, and

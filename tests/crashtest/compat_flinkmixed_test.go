@@ -3,6 +3,8 @@
 package crashtest
 
 import (
+	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -122,9 +124,13 @@ func TestFlinkCompatNewJarWithOldNode(t *testing.T) {
 		o.healthy()
 		snapshots := []string{j.checkpoint(), j.savepoint("NATIVE")}
 		j.finish(3)
-		if log, err := os.ReadFile(j.log); err != nil || strings.Count(string(log), "takes no resume points") != 2 {
-			t.Errorf("each of the two jobs should say once what it lacks: %v\n%s", err, log)
-		}
+		eventually(t, "each of the two jobs has said once what it lacks", func() error {
+			log, err := os.ReadFile(j.log)
+			if n := strings.Count(string(log), "takes no resume points"); n != 2 {
+				return errors.Join(err, fmt.Errorf("the log has it %d times", n))
+			}
+			return nil
+		})
 
 		for _, job := range []*flinkJob{j, newFlinkJob(o, builtJar(b))} {
 			for _, from := range snapshots {
