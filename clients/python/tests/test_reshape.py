@@ -56,17 +56,22 @@ class Reshape(NodeTest):
                          [[True] * 3] * 4 + [[False] * 3] * 4)
 
     def test_split_keeps_the_patience_that_a_quota_has_given(self):
-        writer, throttled = self.client._api.writer, refusal("overloaded", field="quota", retryable=True)
-        self.start(1, throttled)
+        writer = self.client._api.writer
+
+        def lanes(read):
+            with self.client._api.router.lock:
+                return [read(lane) > 0 for lane in writer._lanes.values()]
+
+        self.start(1, refusal("overloaded", field="quota", retryable=True))
+        until(lambda: lanes(lambda lane: lane._throttled_until) == [True] * 2)
         self.tap.heal()
         self.check()
         self.start(1, LOSE_REQUEST)
         self.reshape("split", 1)
         until(lambda: len(writer._lanes) == 3)
-        renewed = [lane.renewed for lane in writer._lanes.values()]
+        self.assertEqual(lanes(lambda lane: lane.renewed), [True] * 3)
         self.tap.heal()
         self.check()
-        self.assertGreater(min(renewed), 0)
 
     def test_merge_of_shards_that_are_not_equally_far(self):
         self.start(6, lambda r: LOSE_ANSWER if r.shard == 2 or r.sequence <= 4 else LOSE_REQUEST)
