@@ -546,12 +546,15 @@ func (x *BranchCall) GetOrigin() string {
 
 // BranchQuery reads either a branch or a mark. One that is gone gives not_found.
 type BranchQuery struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Branch        string                 `protobuf:"bytes,1,opt,name=branch,proto3" json:"branch,omitempty"`
-	Mark          string                 `protobuf:"bytes,2,opt,name=mark,proto3" json:"mark,omitempty"`
-	Keys          [][]byte               `protobuf:"bytes,3,rep,name=keys,proto3" json:"keys,omitempty"`     // BRANCH_GET, at most 10,000
-	Start         []byte                 `protobuf:"bytes,4,opt,name=start,proto3" json:"start,omitempty"`   // BRANCH_RANGE
-	End           []byte                 `protobuf:"bytes,5,opt,name=end,proto3,oneof" json:"end,omitempty"` // BRANCH_RANGE, exclusive
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Branch string                 `protobuf:"bytes,1,opt,name=branch,proto3" json:"branch,omitempty"`
+	Mark   string                 `protobuf:"bytes,2,opt,name=mark,proto3" json:"mark,omitempty"`
+	Keys   [][]byte               `protobuf:"bytes,3,rep,name=keys,proto3" json:"keys,omitempty"`     // BRANCH_GET, at most 10,000
+	Start  []byte                 `protobuf:"bytes,4,opt,name=start,proto3" json:"start,omitempty"`   // BRANCH_RANGE
+	End    []byte                 `protobuf:"bytes,5,opt,name=end,proto3,oneof" json:"end,omitempty"` // BRANCH_RANGE, exclusive
+	// The query is part of a long scan that nobody waits for. A range leaves the node's caches alone, and a node
+	// that has many of them refuses it as overloaded. Older nodes ignore the field.
+	Background    bool `protobuf:"varint,6,opt,name=background,proto3" json:"background,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -619,6 +622,13 @@ func (x *BranchQuery) GetEnd() []byte {
 		return x.End
 	}
 	return nil
+}
+
+func (x *BranchQuery) GetBackground() bool {
+	if x != nil {
+		return x.Background
+	}
+	return false
 }
 
 // Holder is an open branch or a mark.
@@ -2712,13 +2722,16 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\x04mark\x18\x02 \x01(\tR\x04mark\x12\x14\n" +
 	"\x05label\x18\x03 \x01(\tR\x05label\x12\x16\n" +
 	"\x06writes\x18\x04 \x01(\x04R\x06writes\x12\x16\n" +
-	"\x06origin\x18\x05 \x01(\tR\x06origin\"\x82\x01\n" +
+	"\x06origin\x18\x05 \x01(\tR\x06origin\"\xa2\x01\n" +
 	"\vBranchQuery\x12\x16\n" +
 	"\x06branch\x18\x01 \x01(\tR\x06branch\x12\x12\n" +
 	"\x04mark\x18\x02 \x01(\tR\x04mark\x12\x12\n" +
 	"\x04keys\x18\x03 \x03(\fR\x04keys\x12\x14\n" +
 	"\x05start\x18\x04 \x01(\fR\x05start\x12\x15\n" +
-	"\x03end\x18\x05 \x01(\fH\x00R\x03end\x88\x01\x01B\x06\n" +
+	"\x03end\x18\x05 \x01(\fH\x00R\x03end\x88\x01\x01\x12\x1e\n" +
+	"\n" +
+	"background\x18\x06 \x01(\bR\n" +
+	"backgroundB\x06\n" +
 	"\x04_end\"\xaf\x01\n" +
 	"\x06Holder\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +

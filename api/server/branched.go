@@ -63,7 +63,7 @@ func branchQuery(w *keelstatepb.BranchQuery) *state.BranchQuery {
 		return nil
 	}
 	return &state.BranchQuery{Branch: w.GetBranch(), Mark: w.GetMark(), Keys: w.GetKeys(), From: w.GetStart(),
-		End: w.GetEnd()}
+		End: w.GetEnd(), Once: w.GetBackground()}
 }
 
 func wireHolder(h *state.Holder) *keelstatepb.Holder {

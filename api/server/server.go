@@ -128,6 +128,7 @@ type Server struct {
 	answers     budget       // of ReadBytes
 	writes      budget       // of WriteBytes
 	received    atomic.Int64 // of ReceiveBytes
+	background  backgroundTurns
 	outbox      outbox
 	connections sync.Map // its keys are the open *connection
 	watchOnce   sync.Once
@@ -155,6 +156,7 @@ func New(b Backend, o Options) (*Server, error) {
 	s := &Server{backend: b, opts: o, logger: o.Logger, metrics: m, draining: make(chan struct{}), health: health.NewServer(),
 		answers: budget{limit: o.ReadBytes}, writes: budget{limit: o.WriteBytes, node: o.Memory}, outbox: outbox{CodecV2: nameCodec{encoding.GetCodecV2(proto.Name)}}}
 	s.audit, s.gate = audit.New(o.Logger), connlimit.New(connlimit.Default(o.MaxConnections), o.Logger)
+	s.background = newBackgroundTurns()
 	o.Memory.Track(memory.Answers, s.answers.bytes)
 	o.Memory.Track(memory.PendingWrites, s.writes.bytes)
 	o.Memory.Track(memory.Requests, s.received.Load)

@@ -193,6 +193,12 @@ func (s *Server) readReply(ctx context.Context, c *connection, r *keelstatepb.Re
 	if err != nil {
 		return nil, 0, nil, err
 	}
+	if isBackground(r) {
+		if err := s.background.take(ctx); err != nil {
+			return nil, 0, nil, err
+		}
+		defer s.background.end()
+	}
 	room := readRoom{of: &c.answers}
 	defer room.release()
 	req.Room = room.grow

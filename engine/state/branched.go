@@ -21,6 +21,8 @@ type BranchQuery struct {
 	Keys [][]byte
 	// From and End bound QueryBranchRange. End is exclusive; nil means no end.
 	From, End []byte
+	// Once says that the rows of a range are not needed again soon.
+	Once bool
 	// Incarnation is the shard's. A branch of another one is closed.
 	Incarnation uint64
 }
@@ -137,6 +139,7 @@ func (l Layout) readBranched(r engine.Reader, q *Query, cell []byte) (a Answer, 
 		return true
 	}
 	if q.Kind == QueryBranchRange {
+		contents.Once = b.Once
 		a.Next, err = contents.Range(b.From, b.End, take)
 		return a, err
 	}

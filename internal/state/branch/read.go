@@ -13,6 +13,9 @@ const maxExaminedBytes = 16 << 20
 
 // Contents is what a branch or a mark holds.
 type Contents struct {
+	// Once keeps the rows of ranges out of the engine's cache.
+	Once bool
+
 	from   engine.Reader
 	family engine.FamilyID
 	space  rowSpace
@@ -89,7 +92,7 @@ func (c *Contents) Range(from, end []byte, take func(Row) bool) (next []byte, er
 	if end != nil {
 		hi = c.space.appendKey(nil, end)
 	}
-	it := c.from.Scan(c.family, c.space.appendKey(nil, from), hi, engine.ScanOptions{})
+	it := c.from.Scan(c.family, c.space.appendKey(nil, from), hi, engine.ScanOptions{Once: c.Once})
 	defer it.Close()
 	var key []byte
 	decided := false

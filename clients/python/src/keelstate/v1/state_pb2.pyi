@@ -104,18 +104,20 @@ class BranchCall(_message.Message):
     def __init__(self, branch: _Optional[str] = ..., mark: _Optional[str] = ..., label: _Optional[str] = ..., writes: _Optional[int] = ..., origin: _Optional[str] = ...) -> None: ...
 
 class BranchQuery(_message.Message):
-    __slots__ = ["branch", "end", "keys", "mark", "start"]
+    __slots__ = ["background", "branch", "end", "keys", "mark", "start"]
+    BACKGROUND_FIELD_NUMBER: _ClassVar[int]
     BRANCH_FIELD_NUMBER: _ClassVar[int]
     END_FIELD_NUMBER: _ClassVar[int]
     KEYS_FIELD_NUMBER: _ClassVar[int]
     MARK_FIELD_NUMBER: _ClassVar[int]
     START_FIELD_NUMBER: _ClassVar[int]
+    background: bool
     branch: str
     end: bytes
     keys: _containers.RepeatedScalarFieldContainer[bytes]
     mark: str
     start: bytes
-    def __init__(self, branch: _Optional[str] = ..., mark: _Optional[str] = ..., keys: _Optional[_Iterable[bytes]] = ..., start: _Optional[bytes] = ..., end: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, branch: _Optional[str] = ..., mark: _Optional[str] = ..., keys: _Optional[_Iterable[bytes]] = ..., start: _Optional[bytes] = ..., end: _Optional[bytes] = ..., background: bool = ...) -> None: ...
 
 class Holder(_message.Message):
     __slots__ = ["ancestry", "created_ms", "id", "label", "mark", "session", "writes"]

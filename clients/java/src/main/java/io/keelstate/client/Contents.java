@@ -28,6 +28,14 @@ public final class Contents {
         this.rowSize = rowSize;
     }
 
+    /**
+     * The same contents, for a long scan that nobody waits for. Its pages hold up no other read, and leave the nodes'
+     * caches alone. A node that is asked for many of them makes them wait.
+     */
+    public Contents inBackground() {
+        return new Contents(engine, cell, target.toBuilder().setBackground(true).build(), own, rowSize);
+    }
+
     /** Returns one value per key, null if it is absent. Many keys or large values take several requests, each from its own instant. */
     public CompletableFuture<List<byte[]>> get(List<byte[]> keys) {
         return Values.deferring(() -> {

@@ -9,7 +9,10 @@ import java.util.Map;
 /** Hands each query to the lane of its shard. */
 final class Reads {
     private final Network network;
-    private final Map<Long, ReadLane> lanes = new HashMap<>();
+    private final Map<Way, ReadLane> lanes = new HashMap<>();
+
+    /** Background reads have lanes of their own, so that no other read waits behind their large answers. */
+    private record Way(long shard, boolean background) {}
 
     Reads(Network network) {
         this.network = network;
@@ -22,7 +25,8 @@ final class Reads {
                 return;
             }
             Shard shard = network.router.map().ofHash(read.hash);
-            lanes.computeIfAbsent(shard.id(), key -> new ReadLane(network, shard)).add(read);
+            Way way = new Way(shard.id(), read.query.getBranch().getBackground());
+            lanes.computeIfAbsent(way, key -> new ReadLane(network, shard)).add(read);
         });
     }
 
