@@ -3,6 +3,7 @@ package io.keelstate.client;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 
 import io.keelstate.client.testing.LocalCluster;
+import io.keelstate.client.testing.Proxy;
 import java.io.IOException;
 import java.util.ArrayList;
 import java.util.List;

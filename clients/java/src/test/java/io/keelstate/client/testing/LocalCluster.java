@@ -1,9 +1,13 @@
 package io.keelstate.client.testing;
 
 import java.io.IOException;
+import java.io.InputStream;
 import java.io.UncheckedIOException;
+import java.net.URI;
+import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Comparator;
 import java.util.List;
@@ -26,7 +30,7 @@ public final class LocalCluster implements AutoCloseable {
     private final boolean tls;
     private final boolean objectStore;
     private final List<NodeProcess> nodes = new ArrayList<>();
-    private String advertised;
+    private final List<Proxy> proxies = new ArrayList<>();
     private Path store;
 
     private LocalCluster(int count, int shards, boolean tls, boolean objectStore) {
@@ -69,7 +73,19 @@ public final class LocalCluster implements AutoCloseable {
     /** One node that tells clients to use a proxy. The caller forwards that address to the node's endpoint. */
     public static LocalCluster startBehind(String proxyAddress, int shards) {
         LocalCluster cluster = new LocalCluster(1, shards, false, false);
-        cluster.advertised = proxyAddress;
+        cluster.nodes.get(0).advertised = proxyAddress;
+        return cluster.boot();
+    }
+
+    /** Nodes that are near each other, and so far from their clients. */
+    public static LocalCluster startAway(int nodes, int shards, Duration roundTrip) throws IOException {
+        LocalCluster cluster = new LocalCluster(nodes, shards, false, false);
+        for (NodeProcess node : cluster.nodes) {
+            Proxy proxy = new Proxy(roundTrip);
+            cluster.proxies.add(proxy);
+            proxy.forwardTo(node.grpc);
+            node.advertised = proxy.address();
+        }
         return cluster.boot();
     }
 
@@ -101,6 +117,19 @@ public final class LocalCluster implements AutoCloseable {
     public List<String> shards() {
         return keelctl("shard", "list", "--columns", "id,lo").lines().skip(1).map(line -> line.strip().split("\\s+"))
                 .sorted(Comparator.comparingInt(row -> Integer.parseInt(row[1]))).map(row -> row[0]).toList();
+    }
+
+    /** The sum of a node's series whose name and labels start so. */
+    public double metric(int node, String prefix) throws IOException {
+        try (InputStream in = URI.create("http://" + nodes.get(node).http + "/metrics").toURL().openStream()) {
+            return new String(in.readAllBytes(), StandardCharsets.UTF_8).lines().filter(line -> line.startsWith(prefix))
+                    .mapToDouble(line -> Double.parseDouble(line.substring(line.lastIndexOf(' ')))).sum();
+        }
+    }
+
+    /** The nodes that run. */
+    public List<ProcessHandle> processes() {
+        return nodes.stream().filter(NodeProcess::running).map(NodeProcess::process).toList();
     }
 
     /** Kills a node with SIGKILL. */
@@ -164,6 +193,13 @@ public final class LocalCluster implements AutoCloseable {
     public void close() {
         nodes.forEach(NodeProcess::kill);
         delete(dir);
+        try {
+            for (Proxy proxy : proxies) {
+                proxy.close();
+            }
+        } catch (IOException e) {
+            throw new UncheckedIOException(e);
+        }
     }
 
     private LocalCluster boot(String... initFlags) {
@@ -197,8 +233,8 @@ public final class LocalCluster implements AutoCloseable {
         if (objectStore) {
             flags.addAll(List.of("--object-store", "file://" + store));
         }
-        if (advertised != null) {
-            flags.addAll(List.of("--advertise-grpc-addr", advertised));
+        if (node.advertised != null) {
+            flags.addAll(List.of("--advertise-grpc-addr", node.advertised));
         }
         node.start(flags);
     }

@@ -20,7 +20,9 @@ final class NodeProcess {
     final String grpc = Ports.freeAddress();
     final String raft = Ports.freeAddress();
     final String gossip = Ports.freeAddress();
-    private final String http = Ports.freeAddress();
+    /** Where clients are sent, or null for the node itself. */
+    String advertised;
+    final String http = Ports.freeAddress();
     private final Path dir;
     private Process shell;
 
@@ -78,9 +80,12 @@ final class NodeProcess {
 
     /** Sends a signal, such as STOP, to the node itself. */
     void signal(String name) {
-        ProcessHandle node = shell.children().filter(child -> child.info().command().orElse("").contains("keelstate-node"))
+        Programs.run(List.of("sh", "-c", "kill -" + name + " " + process().pid()), dir);
+    }
+
+    ProcessHandle process() {
+        return shell.children().filter(child -> child.info().command().orElse("").contains("keelstate-node"))
                 .findFirst().orElseThrow();
-        Programs.run(List.of("sh", "-c", "kill -" + name + " " + node.pid()), dir);
     }
 
     private Path log() {

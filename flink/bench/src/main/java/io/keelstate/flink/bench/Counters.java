@@ -29,7 +29,7 @@ import org.apache.flink.streaming.api.functions.sink.v2.DiscardingSink;
 import org.apache.flink.util.Collector;
 
 /**
- * An endless job that writes every key once, and then reads and rewrites keys uniformly at random. Values are random bytes, so
+ * An endless job that writes every key once, and then reads and rewrites keys at random. Values are random bytes, so
  * nothing compresses. It runs in this JVM, and the trial steers it through static fields.
  */
 final class Counters {
@@ -52,6 +52,7 @@ final class Counters {
     JobID job;
     /** Overwrites keys without reading them. */
     boolean blind;
+    Access access = Access.UNIFORM;
 
     Counters(Rig rig, long stateBytes, int valueBytes, boolean async) {
         this.rig = rig;
@@ -63,10 +64,12 @@ final class Counters {
     void start(int parallelism, Configuration extra) throws Exception {
         StreamExecutionEnvironment env = rig.environment(extra);
         long count = keys;
+        Access drawn = access;
         KeyedStream<Long, Long> keyed = env.fromSource(new DataGeneratorSource<>(Counters::emit, Long.MAX_VALUE, Types.LONG),
                 WatermarkStrategy.noWatermarks(), "numbers").uid("numbers").filter(n -> n != NOTHING)
-                .keyBy(n -> n < count ? n : new SplittableRandom(n).nextLong(count), Types.LONG);
-        (async ? keyed.enableAsyncState() : keyed).process(new Rewrite(blind ? Long.MAX_VALUE : keys, valueBytes, async))
+                .keyBy(n -> n < count ? n : drawn.key(n, count), Types.LONG);
+        (async ? keyed.enableAsyncState() : keyed)
+                .process(new Rewrite(blind ? Long.MAX_VALUE : keys, valueBytes, async, access))
                 .uid("counters").setParallelism(parallelism).sinkTo(new DiscardingSink<>()).setParallelism(parallelism);
         FIRST_RECORD.clear();
         job = rig.submit(env);
@@ -99,6 +102,7 @@ final class Counters {
         ALLOWED.set(keys);
         start(parallelism, extra);
         awaitProcessed();
+        await(Gauges::isFilled);
         awaitIdleMachine();
         ALLOWED.set(Long.MAX_VALUE);
     }
@@ -134,11 +138,13 @@ final class Counters {
         private final long firstRead;
         private final int valueBytes;
         private final boolean async;
+        private final Access access;
         private transient ValueState<byte[]> state;
         private transient org.apache.flink.api.common.state.v2.ValueState<byte[]> asyncState;
         private transient boolean begun;
 
-        Rewrite(long firstRead, int valueBytes, boolean async) {
+        Rewrite(long firstRead, int valueBytes, boolean async, Access access) {
+            this.access = access;
             this.firstRead = firstRead;
             this.valueBytes = valueBytes;
             this.async = async;
@@ -165,7 +171,10 @@ final class Counters {
                 (n < firstRead ? asyncState.asyncUpdate(first(n))
                         : asyncState.asyncValue().thenCompose(old -> asyncState.asyncUpdate(next(n, old)))).thenAccept(nothing -> done());
             } else {
-                state.update(n < firstRead ? first(n) : next(n, state.value()));
+                byte[] value = n < firstRead ? first(n) : next(n, state.value());
+                if (n < firstRead || access.writes(n)) {
+                    state.update(value);
+                }
                 done();
             }
         }

@@ -13,6 +13,7 @@ import org.apache.flink.configuration.RestOptions;
 import org.apache.flink.configuration.RestartStrategyOptions;
 import org.apache.flink.configuration.StateBackendOptions;
 import org.apache.flink.configuration.TaskManagerOptions;
+import org.apache.flink.runtime.checkpoint.AbstractCheckpointStats;
 import org.apache.flink.runtime.minicluster.MiniCluster;
 import org.apache.flink.runtime.minicluster.MiniClusterConfiguration;
 import org.apache.flink.streaming.api.environment.StreamExecutionEnvironment;
@@ -53,6 +54,13 @@ final class Rig {
 
     JobID submit(StreamExecutionEnvironment env) throws Exception {
         return flink.submitJob(env.getStreamGraph().getJobGraph()).get().getJobID();
+    }
+
+    /** The mean duration of the newest completed checkpoints. */
+    double checkpointMillis(JobID job, int count) throws Exception {
+        return flink.getExecutionGraph(job).get().getCheckpointStatsSnapshot().getHistory().getCheckpoints().stream()
+                .filter(checkpoint -> checkpoint.getStatus().isCompleted()).limit(Math.max(1, count))
+                .mapToLong(AbstractCheckpointStats::getEndToEndDuration).average().orElse(Double.NaN);
     }
 
     /** Throws what made the job fail. */

@@ -2,11 +2,14 @@ package io.keelstate.flink.bench;
 
 import io.keelstate.client.testing.LocalCluster;
 import java.io.File;
+import java.io.IOException;
+import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.Arrays;
 import java.util.Collections;
 import java.util.List;
+import java.util.Locale;
 import org.apache.flink.configuration.CheckpointingOptions;
 import org.apache.flink.configuration.Configuration;
 import org.apache.flink.configuration.ExternalizedCheckpointRetention;
@@ -27,16 +30,19 @@ public final class Trial implements AutoCloseable {
     private final LocalCluster cluster;
     private final List<String> endpoints;
 
-    private Trial(String backend, int nodes) {
+    private Trial(String backend, String variant) throws IOException {
         this.backend = backend;
-        cluster = backend.equals("keelstate") ? LocalCluster.start(nodes, SHARDS) : null;
+        int nodes = variant.endsWith("-one-node") ? 1 : 3;
+        cluster = !backend.equals("keelstate") ? null : variant.endsWith("-1ms")
+                ? LocalCluster.startAway(nodes, SHARDS, Duration.ofMillis(1)) : LocalCluster.start(nodes, SHARDS);
         endpoints = cluster == null ? List.of() : cluster.endpoints();
     }
 
     public static void main(String[] args) {
         int status = 0;
-        try (Trial trial = new Trial(args[1], args[2].endsWith("-one-node") ? 1 : 3)) {
+        try (Trial trial = new Trial(args[1], args[2])) {
             switch (args[0]) {
+                case "rates" -> trial.rates(args[2].split("-"));
                 case "scale" -> trial.scale(Long.parseLong(args[2]) * MIB);
                 case "nexmark" -> trial.nexmark(args[2]);
                 case "sql" -> trial.sql(args[2]);
@@ -71,13 +77,28 @@ public final class Trial implements AutoCloseable {
         return (endNanos - startNanos) / 1e6;
     }
 
-    /** That of Flink's process, without the nodes. */
-    private static Duration cpu() {
-        return ProcessHandle.current().info().totalCpuDuration().orElseThrow();
+    private Meter meter() {
+        return new Meter(cluster == null ? List.of() : cluster.processes());
     }
 
     private static Configuration checkpointsEvery(int seconds) {
         return new Configuration().set(CheckpointingOptions.CHECKPOINTING_INTERVAL, Duration.ofSeconds(seconds));
+    }
+
+    /** A synchronous job at full speed. The variant is the state in MiB, the access, and maybe "limited". */
+    private void rates(String[] variant) throws Exception {
+        boolean limited = List.of(variant).contains("limited");
+        if (limited) { // the nodes have started, and stay outside
+            Files.writeString(Path.of(System.getProperty("cgroup"), "cgroup.procs"),
+                    String.valueOf(ProcessHandle.current().pid()));
+        }
+        System.setProperty("flink.taskmanager.memory.segment-size", "4kb"); // barriers wait behind few records
+        Rig rig = new Rig(backend, endpoints, 2, limited ? 96 : 256, dir);
+        Counters counters = new Counters(rig, Long.parseLong(variant[0]) * MIB, 1024, false);
+        counters.access = Access.valueOf(variant[1].toUpperCase(Locale.ROOT));
+        counters.fill(2, checkpointsEvery(10));
+        meter().report(counters, SECONDS);
+        report("checkpoint", rig.checkpointMillis(counters.job, SECONDS / 10));
     }
 
     /** A checkpoint of 1,000 changes, a recovery, and a rescale from two subtasks to three. */
@@ -145,18 +166,7 @@ public final class Trial implements AutoCloseable {
         Rig rig = new Rig(backend, endpoints, 1, cacheMib, dir);
         Counters counters = new Counters(rig, 10 * cacheMib * MIB, 512, async);
         counters.fill(1, checkpointsEvery(10));
-        Counters.perSecond(1000L * SECONDS); // the JIT compiler needs that long on two busy cores
-        Duration cpu = cpu();
-        long records = Counters.PROCESSED.sum();
-        double sum = 0;
-        long cache = 0;
-        for (int i = 0; i < 10 * SECONDS; i++) {
-            sum += Counters.perSecond(100);
-            cache = Math.max(cache, Gauges.sum("cacheBytes"));
-        }
-        report("rate", sum / (10 * SECONDS));
-        report("cpu", cpu().minus(cpu).toNanos() / 1e3 / (Counters.PROCESSED.sum() - records));
-        report("cache", (double) cache / MIB);
+        meter().report(counters, SECONDS);
         System.gc();
         report("heap", (double) (Runtime.getRuntime().totalMemory() - Runtime.getRuntime().freeMemory()) / MIB);
     }

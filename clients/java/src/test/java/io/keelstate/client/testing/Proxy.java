@@ -1,4 +1,4 @@
-package io.keelstate.client;
+package io.keelstate.client.testing;
 
 import io.keelstate.client.internal.Address;
 import java.io.IOException;
@@ -7,14 +7,25 @@ import java.net.InetAddress;
 import java.net.InetSocketAddress;
 import java.net.ServerSocket;
 import java.net.Socket;
+import java.time.Duration;
+import java.util.Arrays;
 import java.util.List;
+import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.locks.LockSupport;
 import java.util.function.BooleanSupplier;
 
-/** A TCP proxy on loopback that can lose the traffic of the connections that are open. New connections work. */
-final class Proxy implements AutoCloseable {
+/**
+ * A TCP proxy on loopback. It can delay all traffic, and lose that of the connections that are open; new ones work.
+ */
+public final class Proxy implements AutoCloseable {
     private final ServerSocket server = new ServerSocket(0, 50, InetAddress.getLoopbackAddress());
     private final List<Link> links = new CopyOnWriteArrayList<>();
+    private final long oneWayNanos;
+
+    /** Bytes on their way. No bytes end the connection. */
+    private record Packet(byte[] bytes, long dueNanos) {}
 
     private static final class Link {
         final Socket client;
@@ -35,14 +46,19 @@ final class Proxy implements AutoCloseable {
         }
     }
 
-    Proxy() throws IOException {
+    public Proxy() throws IOException {
+        this(Duration.ZERO);
     }
 
-    String address() {
+    Proxy(Duration roundTrip) throws IOException {
+        oneWayNanos = roundTrip.toNanos() / 2;
+    }
+
+    public String address() {
         return "127.0.0.1:" + server.getLocalPort();
     }
 
-    void forwardTo(String target) {
+    public void forwardTo(String target) {
         Address address = Address.parse(target);
         daemon(() -> {
             while (!server.isClosed()) {
@@ -51,16 +67,16 @@ final class Proxy implements AutoCloseable {
         });
     }
 
-    void loseAnswers() {
+    public void loseAnswers() {
         links.forEach(link -> link.losesAnswers = true);
     }
 
     /** Applies to the connections that already lose their answers. */
-    void loseRequestsToo() {
+    public void loseRequestsToo() {
         links.forEach(link -> link.losesRequests = link.losesAnswers);
     }
 
-    void cut() {
+    public void cut() {
         links.forEach(Link::close);
     }
 
@@ -89,17 +105,33 @@ final class Proxy implements AutoCloseable {
         daemon(() -> copy(link, link.node, link.client, () -> link.losesAnswers));
     }
 
-    private static void copy(Link link, Socket from, Socket to, BooleanSupplier loses) {
-        byte[] buffer = new byte[64 << 10];
+    private void copy(Link link, Socket from, Socket to, BooleanSupplier loses) {
+        BlockingQueue<Packet> wire = new LinkedBlockingQueue<>(); // HTTP/2's flow control bounds it
+        daemon(() -> deliver(link, wire, to));
+        byte[] buffer = new byte[256 << 10];
         try {
-            to.setTcpNoDelay(true);
             for (int n = from.getInputStream().read(buffer); n >= 0; n = from.getInputStream().read(buffer)) {
                 if (!loses.getAsBoolean()) {
-                    to.getOutputStream().write(buffer, 0, n);
+                    wire.add(new Packet(Arrays.copyOf(buffer, n), System.nanoTime() + oneWayNanos));
                 }
             }
-            link.close();
         } catch (IOException e) {
+            link.close();
+        }
+        wire.add(new Packet(new byte[0], 0));
+    }
+
+    private static void deliver(Link link, BlockingQueue<Packet> wire, Socket to) {
+        try {
+            to.setTcpNoDelay(true);
+            for (Packet packet = wire.take(); packet.bytes.length > 0; packet = wire.take()) {
+                while (packet.dueNanos - System.nanoTime() > 0) {
+                    LockSupport.parkNanos(packet.dueNanos - System.nanoTime());
+                }
+                to.getOutputStream().write(packet.bytes);
+            }
+            link.close();
+        } catch (IOException | InterruptedException e) {
             link.close();
         }
     }

@@ -1,0 +1,63 @@
+package io.keelstate.flink.bench;
+
+import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.List;
+
+/** Measures the running {@link Counters} job: its rate, and what a record costs Flink and the nodes. */
+final class Meter {
+    private static final double MIB = 1 << 20;
+
+    private final List<ProcessHandle> nodes;
+
+    private record Reading(long nanos, long records, long flinkNanos, long nodeNanos, long bytes, long remoteReads) {}
+
+    Meter(List<ProcessHandle> nodes) {
+        this.nodes = nodes;
+    }
+
+    private static long cpuNanos(ProcessHandle process) {
+        return process.info().totalCpuDuration().orElseThrow().toNanos();
+    }
+
+    private Reading read() {
+        return new Reading(System.nanoTime(), Counters.PROCESSED.sum(), cpuNanos(ProcessHandle.current()),
+                nodes.stream().mapToLong(Meter::cpuNanos).sum(), Gauges.sum("bytesWritten"), Gauges.sum("remoteReads"));
+    }
+
+    /** Lets the job warm up for the given time, and then measures as long. */
+    void report(Counters counters, int seconds) throws Exception {
+        Counters.perSecond(1000L * seconds); // the JIT compiler needs that long on two busy cores
+        System.err.println("measuring in process " + ProcessHandle.current().pid() + ", with the nodes " + nodes);
+        Reading start = read();
+        long cache = 0;
+        long disk = 0;
+        while (System.nanoTime() - start.nanos < seconds * 1e9) {
+            Counters.perSecond(100);
+            cache = Math.max(cache, Gauges.sum("cacheBytes"));
+            disk = Math.max(disk, Gauges.sum("diskBytes"));
+        }
+        Reading end = read();
+        counters.requireRunning();
+        double records = end.records - start.records;
+        Trial.report("rate", records * 1e9 / (end.nanos - start.nanos));
+        Trial.report("cpu", (end.flinkNanos - start.flinkNanos) / 1e3 / records);
+        Trial.report("nodeCpu", (end.nodeNanos - start.nodeNanos) / 1e3 / records);
+        Trial.report("nodeCpuPerMib", (end.nodeNanos - start.nodeNanos) / 1e6 / ((end.bytes - start.bytes) / MIB));
+        Trial.report("remoteReads", end.remoteReads - start.remoteReads);
+        Trial.report("cache", cache / MIB);
+        Trial.report("disk", disk / MIB);
+        long peak = 0;
+        for (ProcessHandle node : nodes) {
+            peak = Math.max(peak, peakKib(node));
+        }
+        Trial.report("nodeMemory", peak / 1024.0);
+    }
+
+    private static long peakKib(ProcessHandle process) throws IOException {
+        return Files.readAllLines(Path.of("/proc", String.valueOf(process.pid()), "status")).stream()
+                .filter(line -> line.startsWith("VmHWM:"))
+                .mapToLong(line -> Long.parseLong(line.replaceAll("\\D", ""))).sum();
+    }
+}
