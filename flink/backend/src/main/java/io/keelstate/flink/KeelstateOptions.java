@@ -31,6 +31,15 @@ public final class KeelstateOptions {
             .defaultValue(MemorySize.ofMebiBytes(32))
             .withDescription("The memory for changes that an operator's subtask keeps before it writes them. A checkpoint waits for these.");
 
+    public static final ConfigOption<List<String>> DISK_DIRECTORIES = key("disk.directories").stringType().asList()
+            .noDefaultValue()
+            .withDescription("Directories of the TaskManager for the disk tier. The default is where RocksDB would "
+                    + "keep its files.");
+
+    public static final ConfigOption<MemorySize> DISK_SIZE = key("disk.size").memoryType().noDefaultValue()
+            .withDescription("The disk for the disk tiers of one task slot. The default is all that is free but a "
+                    + "reserve. 0 switches the tier off.");
+
     public static final ConfigOption<Boolean> WARM_UP = key("warm-up").booleanType().defaultValue(true)
             .withDescription("Whether a restored task fills its cache in the background.");
 

@@ -7,9 +7,9 @@ import java.lang.annotation.Target;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.EnumSource;
 
-/** Runs a test with a warm, a cold and a tiny cache. */
+/** Runs a test with a warm, a cold and a tiny cache, and with the disk tier. */
 @Target(ElementType.METHOD)
 @Retention(RetentionPolicy.RUNTIME)
 @ParameterizedTest
-@EnumSource(value = CacheMode.class, names = {"WARM", "COLD", "TINY"})
+@EnumSource(value = CacheMode.class, names = {"WARM", "COLD", "TINY", "DISK"})
 @interface EachCache {}

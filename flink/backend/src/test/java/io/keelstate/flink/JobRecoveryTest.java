@@ -74,7 +74,7 @@ class JobRecoveryTest {
     @Test
     void barrierWaitsForRequestsInFlight() throws Exception {
         try (LocalCluster cluster = LocalCluster.start(1, 1)) {
-            for (CacheMode mode : List.of(CacheMode.WARM, CacheMode.COLD, CacheMode.TINY)) {
+            for (CacheMode mode : List.of(CacheMode.WARM, CacheMode.COLD, CacheMode.TINY, CacheMode.DISK)) {
                 Configuration config = Job.config(cluster, mode, dir).set(CheckpointingOptions.ENABLE_UNALIGNED, mode == CacheMode.WARM);
                 try (Job job = new Job(config, 2, AsyncCounting.PIPELINE)) {
                     job.emit(40).checkpoint();

@@ -153,8 +153,8 @@ class NeighboursTest {
             cluster.kill(0);
             try {
                 rig.disposeBackends();
-                Mark mark = MarkFileSystem.markOf(handle).orElseThrow();
-                assertThatThrownBy(() -> new MarkFileSystem().delete(MarkFileSystem.pathOf(mark), false))
+                Mark mark = MarkFileSystem.fileOf(handle).orElseThrow().mark();
+                assertThatThrownBy(() -> new MarkFileSystem().delete(MarkFileSystem.pathIn(handle).get(), false))
                         .hasMessageContaining("tries again");
             } finally {
                 cluster.restart(0);

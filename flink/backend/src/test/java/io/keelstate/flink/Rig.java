@@ -21,7 +21,6 @@ import org.apache.flink.configuration.Configuration;
 import org.apache.flink.configuration.StateBackendOptions;
 import org.apache.flink.core.execution.SavepointFormatType;
 import org.apache.flink.core.fs.CloseableRegistry;
-import org.apache.flink.metrics.groups.UnregisteredMetricsGroup;
 import org.apache.flink.runtime.checkpoint.CheckpointOptions;
 import org.apache.flink.runtime.checkpoint.CheckpointType;
 import org.apache.flink.runtime.checkpoint.Checkpoints;
@@ -62,6 +61,9 @@ final class Rig implements AutoCloseable {
     JobID job;
     int maxParallelism = 6;
     boolean compressed;
+    double managedFraction = 1;
+    /** Those of the newest backend. */
+    Gauges gauges;
     ClassLoader classLoader = Rig.class.getClassLoader();
     private final List<AbstractKeyedStateBackend<?>> backends = new ArrayList<>();
     private final List<MockEnvironment> environments = new ArrayList<>();
@@ -96,14 +98,16 @@ final class Rig implements AutoCloseable {
                 .setUserCodeClassLoader(classLoader).setExecutionConfig(execution).build();
         env.setCheckpointStorageAccess(new JobManagerCheckpointStorage().createCheckpointStorage(env.getJobID())); // for ForSt
         environments.add(env);
+        gauges = new Gauges();
         KeyGroupRange range = KeyGroupRangeAssignment.computeKeyGroupRangeForOperatorIndex(maxParallelism, parallelism, subtask);
         List<KeyedStateHandle> own = handles.stream().map(handle -> handle.getIntersection(range)).filter(Objects::nonNull).toList();
         try (CloseableRegistry restoring = new CloseableRegistry()) {
             AbstractKeyedStateBackend<K> backend = (AbstractKeyedStateBackend<K>) StateBackendLoader
                     .loadStateBackendFromConfig(config, classLoader, null)
                     .createKeyedStateBackend(new KeyedStateBackendParametersImpl<>(env, env.getJobID(), "operator", keys, maxParallelism, range,
-                            env.getTaskKvStateRegistry(), now::get, new UnregisteredMetricsGroup(), own,
-                            config.get(StateBackendOptions.STATE_BACKEND).equals("keelstate") ? restoring : new CloseableRegistry()));
+                            env.getTaskKvStateRegistry(), now::get, gauges, (name, value) -> {}, own,
+                            config.get(StateBackendOptions.STATE_BACKEND).equals("keelstate") ? restoring : new CloseableRegistry(),
+                            managedFraction));
             backends.add(backend);
             return backend;
         }

@@ -11,6 +11,7 @@ import io.keelstate.flink.internal.cluster.MarkFileSystem;
 import io.keelstate.flink.internal.cluster.Notice;
 import io.keelstate.flink.internal.cluster.Notices;
 import io.keelstate.flink.internal.cluster.Placement;
+import io.keelstate.flink.internal.disk.DiskTier;
 import io.keelstate.flink.internal.snapshot.Checkpoint;
 import io.keelstate.flink.internal.snapshot.Manifest;
 import io.keelstate.flink.internal.snapshot.Origin;
@@ -34,6 +35,7 @@ import org.apache.flink.api.common.typeutils.TypeSerializer;
 import org.apache.flink.core.fs.CloseableRegistry;
 import org.apache.flink.core.fs.FileSystem;
 import org.apache.flink.core.fs.UnsupportedFileSystemSchemeException;
+import org.apache.flink.metrics.MetricGroup;
 import org.apache.flink.runtime.checkpoint.CheckpointOptions;
 import org.apache.flink.runtime.state.AbstractStateBackend;
 import org.apache.flink.runtime.state.BackendBuildingException;
@@ -76,6 +78,7 @@ public final class KeyedStore<K> implements AutoCloseable {
     private Notices notices;
     private Origin origin;
     private ScheduledExecutorService upkeep;
+    private DiskTier disk;
     private Cache cache;
     private Tables tables;
     private TypeSerializer<K> keys;
@@ -109,7 +112,8 @@ public final class KeyedStore<K> implements AutoCloseable {
         restore.open(branches);
         origin = restore.origin();
         upkeep = newThread("cache");
-        cache = new Cache(branches, task.getKeyGroupRange().getStartKeyGroup(), task.getKeyGroupRange().getNumberOfKeyGroups(),
+        disk = DiskTier.of(branches, branches.inBackground(), settings.disk(), task, newThread("disk"));
+        cache = new Cache(disk, task.getKeyGroupRange().getStartKeyGroup(), task.getKeyGroupRange().getNumberOfKeyGroups(),
                 restore.sequence(), pool, settings.writeBufferBytes(), upkeep);
         upkeep.scheduleWithFixedDelay(cache::rebalance, REBALANCE_MS, REBALANCE_MS, TimeUnit.MILLISECONDS);
         tables = new Tables(cache, task.getKeyGroupRange(), classLoader, task.getTtlTimeProvider());
@@ -119,7 +123,10 @@ public final class KeyedStore<K> implements AutoCloseable {
             publish(restore.checkpointId(), manifest.marked().mark().placement().range(), manifest.encode());
         }
         notices.complete(restore.checkpointId());
-        cache.register(task.getMetricGroup().addGroup(TYPE));
+        MetricGroup metrics = task.getMetricGroup().addGroup(TYPE);
+        cache.register(metrics);
+        disk.register(metrics);
+        metrics.gauge("bytesRead", branches::bytesRead);
         if (settings.warmUp()) {
             cache.warmUp();
         }
@@ -261,6 +268,9 @@ public final class KeyedStore<K> implements AutoCloseable {
         if (branches != null) {
             branches.close();
             notices.close();
+        }
+        if (disk != null) {
+            disk.close();
         }
     }
 }

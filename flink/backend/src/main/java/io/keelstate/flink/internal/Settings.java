@@ -2,13 +2,17 @@ package io.keelstate.flink.internal;
 
 import io.keelstate.flink.KeelstateOptions;
 import io.keelstate.flink.internal.cluster.Target;
+import io.keelstate.flink.internal.disk.DiskSettings;
+import java.io.File;
 import java.time.Duration;
+import java.util.Arrays;
 import java.util.List;
 import java.util.Optional;
 import java.util.Set;
 import java.util.TreeSet;
 import java.util.stream.Collectors;
 import org.apache.flink.configuration.ConfigOption;
+import org.apache.flink.configuration.ConfigOptions;
 import org.apache.flink.configuration.Configuration;
 import org.apache.flink.configuration.IllegalConfigurationException;
 import org.apache.flink.configuration.MemorySize;
@@ -17,15 +21,19 @@ import org.apache.flink.configuration.StateChangelogOptions;
 
 /** The checked settings of a backend. */
 public record Settings(Target target, String keyspace, String application, Optional<Long> cacheBytes, long writeBufferBytes,
-        boolean warmUp, Optional<Duration> ttlSweepInterval, boolean takesResumePoints, long resumePointBytes) {
+        boolean warmUp, Optional<Duration> ttlSweepInterval, boolean takesResumePoints, long resumePointBytes,
+        DiskSettings disk) {
     /** Flink keeps a file of its metadata in one array. */
     private static final MemorySize MAX_RESUME_POINT = MemorySize.ofMebiBytes(1024);
     private static final String PREFIX = "state.backend.keelstate.";
+    private static final ConfigOption<String> ROCKSDB_DIRECTORIES =
+            ConfigOptions.key("state.backend.rocksdb.localdir").stringType().noDefaultValue();
     private static final List<ConfigOption<?>> OPTIONS = List.of(KeelstateOptions.ENDPOINTS, KeelstateOptions.TLS_DIR,
             KeelstateOptions.KEYSPACE, KeelstateOptions.APPLICATION, KeelstateOptions.TIMEOUT, KeelstateOptions.CACHE_SIZE,
             KeelstateOptions.WRITE_BUFFER_SIZE, KeelstateOptions.WARM_UP, KeelstateOptions.TTL_SWEEP_INTERVAL,
             KeelstateOptions.RESUME_POINTS_INTERVAL, KeelstateOptions.RESUME_POINTS_KEEP,
-            KeelstateOptions.RESUME_POINTS_EXPIRY, KeelstateOptions.RESUME_POINTS_MAX_SIZE);
+            KeelstateOptions.RESUME_POINTS_EXPIRY, KeelstateOptions.RESUME_POINTS_MAX_SIZE,
+            KeelstateOptions.DISK_DIRECTORIES, KeelstateOptions.DISK_SIZE);
 
     /** Copies the backend's options. A misspelt one is an error, since its default would apply unnoticed. */
     public static Configuration optionsOf(ReadableConfig config) {
@@ -46,7 +54,10 @@ public record Settings(Target target, String keyspace, String application, Optio
         requireUnit(config, KeelstateOptions.RESUME_POINTS_INTERVAL, "s");
         requireUnit(config, KeelstateOptions.RESUME_POINTS_EXPIRY, "d");
         requireUnit(config, KeelstateOptions.RESUME_POINTS_MAX_SIZE, "mb");
+        requireUnit(config, KeelstateOptions.DISK_SIZE, "gb");
         Configuration options = new Configuration();
+        // A job that moves here keeps the disks that it had.
+        config.getOptional(ROCKSDB_DIRECTORIES).ifPresent(value -> options.set(ROCKSDB_DIRECTORIES, value));
         OPTIONS.forEach(option -> copy(option, config, options));
         return options;
     }
@@ -80,7 +91,17 @@ public record Settings(Target target, String keyspace, String application, Optio
         }
         return new Settings(Target.of(config), config.get(KeelstateOptions.KEYSPACE), config.get(KeelstateOptions.APPLICATION),
                 cacheBytes, writeBufferBytes, config.get(KeelstateOptions.WARM_UP), sweeps,
-                config.get(KeelstateOptions.RESUME_POINTS_KEEP) != 0, point.getBytes());
+                config.get(KeelstateOptions.RESUME_POINTS_KEEP) != 0, point.getBytes(), diskOf(config));
+    }
+
+    private static DiskSettings diskOf(ReadableConfig config) {
+        List<String> lists = config.getOptional(KeelstateOptions.DISK_DIRECTORIES)
+                .orElseGet(() -> List.of(config.getOptional(ROCKSDB_DIRECTORIES).orElse("")
+                        .split("(?<!file)" + File.pathSeparator)));
+        List<String> directories = lists.stream().flatMap(list -> Arrays.stream(list.split(",")))
+                .map(name -> name.strip().replaceFirst("^file:/+", "/")).filter(name -> !name.isEmpty()).toList();
+        return new DiskSettings(directories,
+                config.getOptional(KeelstateOptions.DISK_SIZE).map(MemorySize::getBytes).orElse(Long.MAX_VALUE));
     }
 
     private static void requirePositive(ConfigOption<?> option, long value) {

@@ -31,10 +31,10 @@ import org.junit.jupiter.params.provider.MethodSource;
 @Tag("slow")
 @Timeout(value = 5, unit = TimeUnit.MINUTES)
 class DifferentialTest {
-    private static final int RUNS = 5;
+    private static final int RUNS = 8;
     private static final int EVENTS_PER_RUN = 150;
     private static final List<CacheMode> CACHES = List.of(CacheMode.TINY, CacheMode.COLD, CacheMode.WARM,
-            CacheMode.NONE, CacheMode.COLD);
+            CacheMode.DISK, CacheMode.NONE, CacheMode.COLD, CacheMode.FAILING_DISK, CacheMode.DISK);
     private static final Configuration ROCKSDB = new Configuration().set(StateBackendOptions.STATE_BACKEND, "rocksdb");
 
     static Stream<Arguments> seeds() {

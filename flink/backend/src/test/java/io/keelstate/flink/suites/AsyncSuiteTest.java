@@ -22,7 +22,7 @@ class AsyncSuiteTest extends StateBackendTestV2Base<KeelstateStateBackend> {
 
     @Parameters(name = "{0}")
     static List<CacheMode> modes() {
-        return List.of(CacheMode.WARM, CacheMode.TINY);
+        return List.of(CacheMode.WARM, CacheMode.TINY, CacheMode.DISK, CacheMode.FAILING_DISK);
     }
 
     @Override

@@ -20,7 +20,7 @@ class MigrationSuiteTest extends StateBackendMigrationTestBase<KeelstateStateBac
 
     @Parameters(name = "{0}")
     static List<CacheMode> modes() {
-        return List.of(CacheMode.WARM, CacheMode.NONE);
+        return List.of(CacheMode.WARM, CacheMode.NONE, CacheMode.DISK);
     }
 
     @Override

@@ -1,7 +1,10 @@
 package io.keelstate.flink.suites;
 
+import static org.assertj.core.api.Assertions.assertThat;
+
 import io.keelstate.flink.CacheMode;
 import io.keelstate.flink.KeelstateStateBackend;
+import io.keelstate.flink.internal.disk.FailingDisks;
 import java.util.List;
 import org.apache.flink.runtime.state.CheckpointStorage;
 import org.apache.flink.runtime.state.ConfigurableStateBackend;
@@ -10,6 +13,7 @@ import org.apache.flink.runtime.state.storage.JobManagerCheckpointStorage;
 import org.apache.flink.testutils.junit.extensions.parameterized.Parameter;
 import org.apache.flink.testutils.junit.extensions.parameterized.ParameterizedTestExtension;
 import org.apache.flink.testutils.junit.extensions.parameterized.Parameters;
+import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.extension.ExtendWith;
 
@@ -21,7 +25,12 @@ class StateBackendSuiteTest extends StateBackendTestBase<KeelstateStateBackend> 
 
     @Parameters(name = "{0}")
     static List<CacheMode> modes() {
-        return List.of(CacheMode.WARM, CacheMode.TINY);
+        return List.of(CacheMode.WARM, CacheMode.TINY, CacheMode.DISK, CacheMode.FAILING_DISK);
+    }
+
+    @AfterAll
+    static void disksHaveFailed() {
+        assertThat(FailingDisks.haveFailed()).isTrue();
     }
 
     @Override

@@ -14,6 +14,7 @@ import org.apache.flink.metrics.MetricGroup;
 /** Runs operations on the cached rows: it reads what they miss, writes back what they change, and evicts. */
 public final class Cache {
     private static final int PREFETCH_ROWS = 256;
+    private static final int COPY_PAGE_BYTES = 2 << 20;
 
     final RowStore store;
     final CachedRows rows;
@@ -51,7 +52,8 @@ public final class Cache {
 
     /** Whether reading the rows would need no round trip. */
     public synchronized boolean holds(Range range) {
-        return rows.firstGap(rows.group(range.group()), range) == null;
+        return store.isNear(range.group(), range.from(), range.end())
+                || rows.firstGap(rows.group(range.group()), range) == null;
     }
 
     /** Reads rows into the cache without waiting. They may be evicted again at any time. */
@@ -133,8 +135,11 @@ public final class Cache {
         Group group = rows.group(op.group);
         if (answered == null) {
             accesses++;
-        } else if (install(answered, page) && page.rows().isEmpty()) {
-            surveyor.readInVain(group);
+        } else {
+            group.prefetching &= !answered.ahead;
+            if (install(answered, page) && page.rows().isEmpty()) {
+                surveyor.readInVain(group);
+            }
         }
         try {
             for (boolean done = false; !done; makeRoom()) {
@@ -143,12 +148,24 @@ public final class Cache {
             return null;
         } catch (Miss miss) {
             misses++;
-            // With room to spare, one round trip brings the key's neighbours too.
-            Miss wanted = miss.end == null && rows.blocks.bytes < memory.limit() / 2
-                    ? new Miss(group, miss.from, RowKeys.END, PREFETCH_ROWS) : miss;
+            Miss wanted = miss.end == null && mayPrefetch(group) ? prefetch(miss) : miss;
             wanted.acknowledged = acknowledged();
             return wanted;
         }
+    }
+
+    /** With room to spare, one round trip brings a key's neighbours too, unless somebody else is fetching them. */
+    private boolean mayPrefetch(Group group) {
+        return rows.blocks.bytes < memory.limit() / 2 && !group.prefetching && !group.surveying && !store.keepsCopy();
+    }
+
+    /** It ends where the cache knows the rows again. */
+    private static Miss prefetch(Miss miss) {
+        byte[] known = miss.group.blocks.higherKey(miss.from);
+        Miss ahead = new Miss(miss.group, miss.from, known != null ? known : RowKeys.END, PREFETCH_ROWS);
+        ahead.ahead = true;
+        miss.group.prefetching = true;
+        return ahead;
     }
 
     private CompletableFuture<Page> read(Miss miss) {
@@ -207,6 +224,7 @@ public final class Cache {
             flush();
         }
         while (needed() > limit) {
+            outgrown();
             long acknowledged = acknowledged();
             if (!blocks.evict(acknowledged, maxFilterBytes())) {
                 flush();
@@ -215,6 +233,11 @@ public final class Cache {
                 }
             }
         }
+    }
+
+    /** Returns whether the store keeps a copy near the task from now on. */
+    boolean outgrown() {
+        return store.outgrown(pageBytes(COPY_PAGE_BYTES));
     }
 
     private void flush() {

@@ -18,6 +18,8 @@ final class Group {
     long surveyedRows;
     long vainReads;
     boolean surveying;
+    /** A miss is reading its neighbours. */
+    boolean prefetching;
 
     /** A read is often followed by a write of the same key. */
     private Block recent;

@@ -11,6 +11,8 @@ final class Miss extends Exception {
     final int maxRows;
     /** The newest acknowledged write-back before the read was sent. */
     long acknowledged;
+    /** The operation needs only the first key. */
+    boolean ahead;
 
     Miss(Group group, byte[] from, byte[] end, int maxRows) {
         super(null, null, false, false);

@@ -3,7 +3,8 @@ package io.keelstate.flink.internal.cache;
 import io.keelstate.client.Page;
 import io.keelstate.client.Row;
 import java.util.ArrayDeque;
-import java.util.Queue;
+import java.util.Deque;
+import java.util.concurrent.CompletableFuture;
 
 /**
  * Reads key groups from start to end in the background. After a restore it fills the cache. Where reads often find
@@ -20,8 +21,12 @@ final class Surveyor {
     private record Job(Group group, boolean warming) {}
 
     private final Cache cache;
-    private final Queue<Job> jobs = new ArrayDeque<>();
+    private final Deque<Job> jobs = new ArrayDeque<>();
     private int running;
+    /** The key groups that warming has to read, those that it has read whole, and the bytes that it has read. */
+    private int coldGroups;
+    private int warmGroups;
+    private long warmBytes;
 
     Surveyor(Cache cache) {
         this.cache = cache;
@@ -29,8 +34,16 @@ final class Surveyor {
 
     void warmUp() {
         for (Group group : cache.rows.groups) {
+            coldGroups += group.isSurveyed() ? 0 : 1;
             begin(group, true);
         }
+    }
+
+    /** Once the first key groups show that the state does not fit, a store that can keep a copy takes over. */
+    private boolean isWarmEnough() {
+        long limit = cache.limit();
+        boolean tooLarge = warmBytes > limit / 8 && warmBytes / (warmGroups + PARALLEL) * coldGroups > limit;
+        return tooLarge && cache.outgrown() || cache.rows.blocks.bytes > limit / 4 * 3;
     }
 
     void readInVain(Group group) {
@@ -52,7 +65,7 @@ final class Surveyor {
     private void dispatch() {
         while (running < PARALLEL && !jobs.isEmpty()) {
             Job job = jobs.remove();
-            if (job.warming && cache.rows.blocks.bytes > cache.limit() / 4 * 3) {
+            if (job.warming && isWarmEnough()) {
                 job.group.surveying = false;
             } else {
                 read(job);
@@ -69,13 +82,17 @@ final class Surveyor {
         Miss range = new Miss(group, group.surveyed, RowKeys.END, PAGE_ROWS);
         range.acknowledged = cache.acknowledged();
         running++;
-        cache.store.page(group.id, range.from, range.end, PAGE_ROWS, cache.pageBytes(PAGE_BYTES), !job.warming)
+        int bytes = cache.pageBytes(PAGE_BYTES);
+        // A store may read its disk within the call, so that is made outside the cache's lock.
+        CompletableFuture.completedFuture(null).thenComposeAsync(
+                nothing -> cache.store.page(group.id, range.from, range.end, PAGE_ROWS, bytes, !job.warming),
+                cache.upkeep)
                 .whenCompleteAsync((page, error) -> {
                     synchronized (cache) {
                         running--;
                         // A failure that lasts is met by the task's own reads and writes.
                         if (error == null && group.filter == filter && take(job, range, page)) {
-                            jobs.add(job);
+                            jobs.addFirst(job);
                         } else {
                             group.surveying = false;
                         }
@@ -98,6 +115,10 @@ final class Surveyor {
             }
         }
         group.surveyed = page.next() != null ? page.next() : RowKeys.END;
+        if (job.warming) {
+            warmBytes += page.rows().stream().mapToLong(Block::sizeOf).sum();
+            warmGroups += group.isSurveyed() ? 1 : 0;
+        }
         return !group.isSurveyed();
     }
 }

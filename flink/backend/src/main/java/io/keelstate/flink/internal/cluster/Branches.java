@@ -21,8 +21,10 @@ import java.util.SortedMap;
 import java.util.TreeMap;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.atomic.LongAdder;
 import java.util.function.Consumer;
 import java.util.function.Function;
+import java.util.function.IntFunction;
 import javax.annotation.concurrent.GuardedBy;
 
 /**
@@ -63,6 +65,7 @@ public final class Branches implements RowStore, AutoCloseable {
     private final BitSet withLongKeys = new BitSet();
     /** The client's own futures of the calls that it has not answered yet. */
     private final Set<CompletableFuture<Void>> unanswered = ConcurrentHashMap.newKeySet();
+    private final LongAdder bytesRead = new LongAdder();
     private final RowSource reader;
     private volatile CompletableFuture<Void> written = CompletableFuture.completedFuture(null);
     private boolean closed;
@@ -73,7 +76,20 @@ public final class Branches implements RowStore, AutoCloseable {
         this.application = application;
         this.placement = placement;
         this.label = label;
-        reader = new LongKeys(new PartitionReader(connection, this::contents, () -> written));
+        reader = readerOf(this::contents);
+    }
+
+    private RowSource readerOf(IntFunction<CompletableFuture<Contents>> contents) {
+        return new Counted(new LongKeys(new PartitionReader(connection, contents, () -> written)), bytesRead);
+    }
+
+    /** Reads the same rows, but gives way to other calls, in this process and in the nodes. */
+    public RowSource inBackground() {
+        return readerOf(group -> isUnused(group) ? null : contents(group).thenApply(Contents::inBackground));
+    }
+
+    public long bytesRead() {
+        return bytesRead.sum();
     }
 
     /** Opens the key groups that a mark has in this range. */

@@ -11,8 +11,6 @@ import org.apache.flink.core.fs.FSDataOutputStream;
 import org.apache.flink.core.fs.FileStatus;
 import org.apache.flink.core.fs.FileSystem;
 import org.apache.flink.core.fs.Path;
-import org.apache.flink.core.memory.DataInputDeserializer;
-import org.apache.flink.core.memory.DataOutputSerializer;
 import org.apache.flink.runtime.state.IncrementalKeyedStateHandle.HandleAndLocalPath;
 import org.apache.flink.runtime.state.IncrementalRemoteKeyedStateHandle;
 import org.apache.flink.runtime.state.KeyedStateHandle;
@@ -28,15 +26,14 @@ public final class MarkFileSystem extends FileSystem {
 
     private static final String VERSION = "v1";
 
-    public static Path pathOf(Mark mark) throws IOException {
-        DataOutputSerializer out = new DataOutputSerializer(128);
-        mark.write(out);
-        return new Path(ROOT + VERSION + "/" + mark.id() + "/" + Base64.getUrlEncoder().withoutPadding().encodeToString(out.getCopyOfBuffer()));
+    public static Path pathOf(MarkFile file) throws IOException {
+        return new Path(ROOT + VERSION + "/" + file.mark().id() + "/"
+                + Base64.getUrlEncoder().withoutPadding().encodeToString(file.encode()));
     }
 
     /** The file by which a subtask's handle owns its mark. */
-    public static HandleAndLocalPath fileOf(Mark mark) throws IOException {
-        return HandleAndLocalPath.of(new FileStateHandle(pathOf(mark), 0), mark.id());
+    public static HandleAndLocalPath handleOf(MarkFile file) throws IOException {
+        return HandleAndLocalPath.of(new FileStateHandle(pathOf(file), 0), file.mark().id());
     }
 
     /** The path of the mark that a handle owns. Other backends' handles and those of resume points have none. */
@@ -47,16 +44,16 @@ public final class MarkFileSystem extends FileSystem {
                 .filter(path -> SCHEME.equals(path.toUri().getScheme())).findFirst();
     }
 
-    public static Optional<Mark> markOf(KeyedStateHandle handle) throws IOException {
+    public static Optional<MarkFile> fileOf(KeyedStateHandle handle) throws IOException {
         Optional<Path> path = pathIn(handle);
-        return path.isPresent() ? Optional.of(markOf(path.get())) : Optional.empty();
+        return path.isPresent() ? Optional.of(fileOf(path.get())) : Optional.empty();
     }
 
-    public static Mark markOf(Path path) throws IOException {
+    public static MarkFile fileOf(Path path) throws IOException {
         String[] parts = path.getPath().split("/");
         try {
             if (parts.length == 4 && parts[1].equals(VERSION)) {
-                return Mark.read(new DataInputDeserializer(Base64.getUrlDecoder().decode(parts[3])));
+                return MarkFile.decode(Base64.getUrlDecoder().decode(parts[3]));
             }
         } catch (IOException | RuntimeException e) {
             throw new IOException(path + " is a damaged name of a Keelstate mark.", e);
@@ -66,7 +63,7 @@ public final class MarkFileSystem extends FileSystem {
 
     @Override
     public boolean delete(Path path, boolean recursive) throws IOException {
-        Releases.release(markOf(path));
+        Releases.release(fileOf(path));
         return true;
     }
 

@@ -35,6 +35,11 @@ public final class Placement {
         return next;
     }
 
+    /** The part of it in a range that lies within its own. */
+    Placement within(KeyGroupRange part) {
+        return new Placement(keyspace, application, part, null).continuing(this);
+    }
+
     public String keyspace() {
         return keyspace;
     }

@@ -36,13 +36,14 @@ final class Releases {
 
     private Releases() {}
 
-    static void release(Mark mark) throws IOException {
+    static void release(MarkFile file) throws IOException {
+        Mark mark = file.mark();
         String remedy = " This process tries again. If it ends first, run: keelctl mark release "
                 + mark.placement().keyspace() + " " + mark.placement().application() + " " + mark.id();
         Place place = new Place(mark.clusterId(), mark.placement().keyspace());
-        CompletableFuture<Void> released = atHome(place, mark).whenComplete((nothing, failure) -> {
+        CompletableFuture<Void> released = atHome(place, file).whenComplete((nothing, failure) -> {
             if (failure != null) {
-                Cleanups.repeat(place, () -> atHome(place, mark));
+                Cleanups.repeat(place, () -> atHome(place, file));
             }
         });
         try {
@@ -60,21 +61,22 @@ final class Releases {
     }
 
     /** Most targets are of other jobs, whose certificates may lack the role. So the likely ones come first. */
-    private static CompletableFuture<Void> atHome(Place place, Mark mark) {
+    private static CompletableFuture<Void> atHome(Place place, MarkFile file) {
+        Mark mark = file.mark();
         List<Throwable> failures = Collections.synchronizedList(new ArrayList<>());
         List<Target> replaced = Collections.synchronizedList(new ArrayList<>());
         CompletableFuture<Boolean> released = CompletableFuture.completedFuture(false);
         for (List<Target> targets : List.of(Stream.ofNullable(LAST.get(place)).toList(),
                 Homes.targets(place.keyspace, true), Homes.targets(place.keyspace, false))) {
             released = released.thenCompose(done -> done ? CompletableFuture.completedFuture(true)
-                    : among(targets, place, mark, failures, replaced));
+                    : among(targets, place, file, failures, replaced));
         }
         return released.thenCompose(done -> {
             if (done) {
                 return CompletableFuture.completedFuture(null);
             } else if (!replaced.isEmpty() && replaced.containsAll(Homes.answeredBy(place.cluster))) {
                 // Every way to the cluster now leads to one that was restored in its place.
-                return at(replaced.get(0), mark, cluster -> true).thenAccept(always -> {});
+                return at(replaced.get(0), file, cluster -> true).thenAccept(always -> {});
             }
             return CompletableFuture.failedFuture(!failures.isEmpty() ? failures.get(0)
                     : new StoreException("Cannot release mark " + mark.id() + ", because no "
@@ -84,12 +86,12 @@ final class Releases {
     }
 
     /** Returns whether one of the targets leads to the mark's cluster and has released it there. It never fails. */
-    private static CompletableFuture<Boolean> among(List<Target> targets, Place place, Mark mark,
+    private static CompletableFuture<Boolean> among(List<Target> targets, Place place, MarkFile file,
             List<Throwable> failures, List<Target> replaced) {
         CompletableFuture<Boolean> done = new CompletableFuture<>();
         List<CompletableFuture<?>> attempts = new ArrayList<>();
         for (Target target : targets) {
-            attempts.add(at(target, mark, place.cluster::equals).whenComplete((released, failure) -> {
+            attempts.add(at(target, file, place.cluster::equals).whenComplete((released, failure) -> {
                 if (failure == null && released) {
                     LAST.put(place, target);
                     done.complete(true);
@@ -109,12 +111,13 @@ final class Releases {
     }
 
     /** Returns false, and releases nothing, if the target's cluster is not a wanted one. */
-    private static CompletableFuture<Boolean> at(Target target, Mark mark, Predicate<String> wanted) {
-        return once(target, mark, wanted).exceptionallyCompose(failure -> Connection.isOtherCluster(failure)
-                ? once(target, mark, wanted) : CompletableFuture.failedFuture(failure));
+    private static CompletableFuture<Boolean> at(Target target, MarkFile file, Predicate<String> wanted) {
+        return once(target, file, wanted).exceptionallyCompose(failure -> Connection.isOtherCluster(failure)
+                ? once(target, file, wanted) : CompletableFuture.failedFuture(failure));
     }
 
-    private static CompletableFuture<Boolean> once(Target target, Mark mark, Predicate<String> wanted) {
+    private static CompletableFuture<Boolean> once(Target target, MarkFile file, Predicate<String> wanted) {
+        Mark mark = file.mark();
         Connection connection;
         try {
             connection = Connection.to(target, mark.placement().keyspace());
@@ -123,16 +126,17 @@ final class Releases {
         }
         return connection.explained("releasing mark " + mark.id(), connection.client().cluster()
                 .orTimeout(WAIT_SECONDS, TimeUnit.SECONDS).thenCompose(cluster -> wanted.test(cluster.id())
-                        ? release(connection, mark).thenApply(done -> true)
+                        ? release(connection, file).thenApply(done -> true)
                         : CompletableFuture.completedFuture(false)))
                 .whenComplete((released, failure) -> connection.close());
     }
 
-    private static CompletableFuture<Void> release(Connection connection, Mark mark) {
+    private static CompletableFuture<Void> release(Connection connection, MarkFile file) {
+        Mark mark = file.mark();
         Placement placement = mark.placement();
         return Application.open(connection, placement.keyspace(), placement.application()).thenCompose(app -> {
             List<Mutation> calls = new ArrayList<>();
-            placement.range().forEach(group -> calls.add(app.partition(placement, group).release(mark.id())));
+            file.groups().stream().forEach(group -> calls.add(app.partition(placement, group).release(mark.id())));
             return connection.client().write(calls);
         }).exceptionallyCompose(failure -> Connection.hasReason(failure, "undeclared_state")
                 ? CompletableFuture.completedFuture(null) : CompletableFuture.failedFuture(failure));

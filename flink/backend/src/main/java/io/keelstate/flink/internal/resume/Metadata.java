@@ -1,6 +1,7 @@
 package io.keelstate.flink.internal.resume;
 
 import io.keelstate.flink.internal.cluster.Mark;
+import io.keelstate.flink.internal.cluster.MarkFile;
 import io.keelstate.flink.internal.cluster.MarkFileSystem;
 import java.io.BufferedInputStream;
 import java.io.ByteArrayOutputStream;
@@ -54,7 +55,7 @@ final class Metadata {
     static List<Mark> marks(CheckpointMetadata metadata) throws IOException {
         List<Mark> marks = new ArrayList<>();
         for (IncrementalRemoteKeyedStateHandle handle : keyed(metadata).toList()) {
-            MarkFileSystem.markOf(handle).ifPresent(marks::add);
+            MarkFileSystem.fileOf(handle).map(MarkFile::mark).ifPresent(marks::add);
         }
         return marks;
     }

@@ -18,7 +18,7 @@ import org.apache.flink.core.memory.DataOutputSerializer;
  *
  * @param start whether it is the copy of the point that the job was started from
  * @param times when this point and some earlier ones of its line were stored, newest first
- * @param pins where the pins are, one placement per subtask
+ * @param pins where the pins are
  */
 record PointRecord(boolean start, String jobName, Line line, long checkpoint, List<Long> times, Policy policy,
         int partitions, int metadataBytes, int metadataChecksum, List<Placement> pins) {

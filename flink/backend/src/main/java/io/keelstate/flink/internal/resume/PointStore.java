@@ -180,7 +180,8 @@ final class PointStore implements AutoCloseable {
             }
         } catch (IOException | RuntimeException e) {
             try {
-                unpin(image.pointId(), image.sources().stream().map(marked -> marked.mark().placement()).toList());
+                unpin(image.pointId(),
+                        image.sources().stream().flatMap(marked -> marked.placements().stream()).toList());
             } catch (StoreException left) { // the cluster releases them later
                 e.addSuppressed(left);
             }

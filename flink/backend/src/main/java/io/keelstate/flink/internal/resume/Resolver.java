@@ -6,6 +6,7 @@ import io.keelstate.flink.internal.cache.StoreException;
 import io.keelstate.flink.internal.cluster.Connection;
 import io.keelstate.flink.internal.cluster.Labels;
 import io.keelstate.flink.internal.cluster.Mark;
+import io.keelstate.flink.internal.cluster.MarkFile;
 import io.keelstate.flink.internal.cluster.MarkFileSystem;
 import io.keelstate.flink.internal.snapshot.Origin;
 import java.io.IOException;
@@ -162,13 +163,13 @@ final class Resolver {
 
     /** Without a cluster, the handle has no mark to release. */
     private static KeyedStateHandle in(Optional<String> cluster, KeyedStateHandle handle) throws IOException {
-        Optional<Mark> mark = MarkFileSystem.markOf(handle);
+        Optional<MarkFile> mark = MarkFileSystem.fileOf(handle);
         if (mark.isEmpty()) {
             return handle;
         }
         IncrementalRemoteKeyedStateHandle old = (IncrementalRemoteKeyedStateHandle) handle;
         List<HandleAndLocalPath> files = cluster.isEmpty() ? List.of()
-                : List.of(MarkFileSystem.fileOf(new Mark(cluster.get(), mark.get().id(), mark.get().placement())));
+                : List.of(MarkFileSystem.handleOf(mark.get().inCluster(cluster.get())));
         return new IncrementalRemoteKeyedStateHandle(old.getBackendIdentifier(), old.getKeyGroupRange(),
                 old.getCheckpointId(), List.of(), files, old.getMetaDataStateHandle());
     }

@@ -122,7 +122,7 @@ final class Taker {
                     PointRecord.timesAfter(System.currentTimeMillis(), last.map(PointRecord::times).orElse(List.of())),
                     policy, image.sources().stream().mapToInt(marked -> marked.groups().size()).sum(),
                     metadata.length, PointRecord.checksum(metadata, metadata.length),
-                    image.sources().stream().map(marked -> marked.mark().placement()).toList());
+                    image.sources().stream().flatMap(marked -> marked.placements().stream()).toList());
         });
         LOG.info("Job {} has stored checkpoint {} as the resume point {} ({} bytes).", job, image.checkpoint(),
                 new PointPath(settings.keyspace(), settings.application(), job.toString(), image.pointId()),

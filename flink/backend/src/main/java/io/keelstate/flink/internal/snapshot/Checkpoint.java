@@ -91,7 +91,7 @@ public final class Checkpoint extends FutureTask<SnapshotResult<KeyedStateHandle
             Mark mark = marked.mark();
             // Flink's metadata can hold only its own classes of handles.
             return SnapshotResult.of(new IncrementalRemoteKeyedStateHandle(origin.toUuid(), mark.placement().range(),
-                    id, List.of(), List.of(MarkFileSystem.fileOf(mark)), writeManifest(marked)));
+                    id, List.of(), List.of(MarkFileSystem.handleOf(marked.file())), writeManifest(marked)));
         }
 
         private StreamStateHandle writeManifest(Marked marked) throws IOException {

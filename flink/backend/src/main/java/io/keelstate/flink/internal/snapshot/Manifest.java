@@ -1,5 +1,6 @@
 package io.keelstate.flink.internal.snapshot;
 
+import io.keelstate.flink.internal.cluster.GroupSets;
 import io.keelstate.flink.internal.cluster.Mark;
 import io.keelstate.flink.internal.cluster.Marked;
 import io.keelstate.flink.internal.state.Kind;
@@ -7,7 +8,6 @@ import io.keelstate.flink.internal.state.Schema;
 import java.io.IOException;
 import java.nio.ByteBuffer;
 import java.util.ArrayList;
-import java.util.Arrays;
 import java.util.BitSet;
 import java.util.HashMap;
 import java.util.List;
@@ -51,11 +51,9 @@ public record Manifest(Marked marked, long sequence, byte[] keySerializer, List<
         marked.mark().write(out);
         out.writeLong(sequence);
         int first = marked.mark().placement().range().getStartKeyGroup();
-        BitSet used = new BitSet();
-        marked.groups().keySet().forEach(used::set);
-        writeGroups(out, used, first);
+        GroupSets.write(out, marked.used(), first);
         if (!marked.withLongKeys().isEmpty()) {
-            writeGroups(out, marked.withLongKeys(), first);
+            GroupSets.write(out, marked.withLongKeys(), first);
         }
         out.writeInt(marked.groups().values().stream().mapToInt(Map::size).sum());
         for (Map.Entry<Integer, Map<ByteBuffer, Integer>> group : marked.groups().entrySet()) {
@@ -70,7 +68,7 @@ public record Manifest(Marked marked, long sequence, byte[] keySerializer, List<
         for (Schema schema : schemas) {
             out.writeUTF(schema.name());
             out.writeByte(KINDS.indexOf(schema.kind()));
-            writeGroups(out, schema.groups(), first);
+            GroupSets.write(out, schema.groups(), first);
             out.writeInt(schema.version());
             writeBytes(out, schema.bytes());
         }
@@ -110,8 +108,8 @@ public record Manifest(Marked marked, long sequence, byte[] keySerializer, List<
         long sequence = in.readLong();
         KeyGroupRange range = mark.placement().range();
         SortedMap<Integer, Map<ByteBuffer, Integer>> groups = new TreeMap<>();
-        readGroups(in, range).stream().forEach(group -> groups.put(group, new HashMap<>()));
-        BitSet withLongKeys = version == LONG_KEYS_VERSION ? readGroups(in, range) : new BitSet();
+        GroupSets.read(in, range).stream().forEach(group -> groups.put(group, new HashMap<>()));
+        BitSet withLongKeys = version == LONG_KEYS_VERSION ? GroupSets.read(in, range) : new BitSet();
         require(withLongKeys.stream().allMatch(groups::containsKey));
         for (int n = in.readInt(); n > 0; n--) {
             Map<ByteBuffer, Integer> large = groups.get(in.readInt());
@@ -124,7 +122,7 @@ public record Manifest(Marked marked, long sequence, byte[] keySerializer, List<
             String name = in.readUTF();
             int kind = in.readUnsignedByte();
             require(kind < KINDS.size());
-            BitSet written = readGroups(in, range);
+            BitSet written = GroupSets.read(in, range);
             schemas.add(new Schema(name, KINDS.get(kind), in.readInt(), readBytes(in), written));
         }
         require(in.available() == 0);
@@ -141,18 +139,6 @@ public record Manifest(Marked marked, long sequence, byte[] keySerializer, List<
         CRC32C crc = new CRC32C();
         crc.update(bytes, 0, length);
         return (int) crc.getValue();
-    }
-
-    private static void writeGroups(DataOutputSerializer out, BitSet groups, int first) throws IOException {
-        writeBytes(out, groups.get(first, Math.max(first, groups.length())).toByteArray());
-    }
-
-    private static BitSet readGroups(DataInputDeserializer in, KeyGroupRange range) throws IOException {
-        BitSet offsets = BitSet.valueOf(readBytes(in));
-        require(offsets.length() <= range.getNumberOfKeyGroups());
-        BitSet groups = new BitSet();
-        Arrays.stream(offsets.stream().toArray()).map(range::getKeyGroupId).forEach(groups::set);
-        return groups;
     }
 
     private static void writeBytes(DataOutputSerializer out, byte[] bytes) throws IOException {

@@ -21,6 +21,7 @@ public final class MemoryStore implements RowStore {
     boolean holdWrites;
     int reads;
     int mostBytesAsked;
+    int rowsRead;
     int rowsWritten;
     RuntimeException refusal;
 
@@ -46,6 +47,7 @@ public final class MemoryStore implements RowStore {
 
     @Override
     public CompletableFuture<List<byte[]>> get(int group, List<byte[]> keys) {
+        rowsRead += keys.size();
         return answer(keys.stream().map(rows(group)::get).toList());
     }
 
@@ -59,6 +61,7 @@ public final class MemoryStore implements RowStore {
             if (page.size() == maxRows || bytes > maxBytes && !page.isEmpty()) {
                 return answer(new Page(page, row.getKey()));
             }
+            rowsRead++;
             page.add(new Row(row.getKey(), keysOnly ? null : row.getValue()));
         }
         return answer(new Page(page, null));

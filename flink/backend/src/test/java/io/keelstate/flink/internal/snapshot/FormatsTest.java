@@ -6,6 +6,7 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import io.keelstate.flink.Fuzz;
 import io.keelstate.flink.internal.cache.RowKeys;
 import io.keelstate.flink.internal.cluster.Mark;
+import io.keelstate.flink.internal.cluster.MarkFile;
 import io.keelstate.flink.internal.cluster.MarkFileSystem;
 import io.keelstate.flink.internal.cluster.Marked;
 import io.keelstate.flink.internal.cluster.Notice;
@@ -24,6 +25,7 @@ import java.util.BitSet;
 import java.util.HexFormat;
 import java.util.List;
 import java.util.Map;
+import java.util.Random;
 import java.util.TreeMap;
 import org.apache.flink.api.common.state.StateDescriptor;
 import org.apache.flink.api.common.typeutils.base.ListSerializer;
@@ -59,7 +61,38 @@ class FormatsTest {
     }
 
     private static byte[] path() throws IOException {
-        return MarkFileSystem.pathOf(manifest().marked().mark()).toString().getBytes(StandardCharsets.ISO_8859_1);
+        return path(MarkFile.of(manifest().marked().mark()));
+    }
+
+    private static byte[] path(MarkFile file) throws IOException {
+        return MarkFileSystem.pathOf(file).toString().getBytes(StandardCharsets.ISO_8859_1);
+    }
+
+    @Test
+    void aPathNamesTheKeyGroupsInUseUnlessThatIsAllOfThem() throws IOException {
+        java.nio.file.Path golden = GOLDEN.resolveSibling("../v2/path.txt");
+        if (Boolean.getBoolean("rewrite")) {
+            Files.write(golden, path(manifest().marked().file()));
+        }
+        assertThat(path(manifest().marked().file())).isEqualTo(Files.readAllBytes(golden));
+        assertThat(MarkFileSystem.fileOf(new Path(Files.readString(golden))).groups().stream())
+                .containsExactly(130, 139);
+        assertThat(MarkFileSystem.fileOf(new Path(Files.readAllLines(GOLDEN).get(2).split(" ")[1])).groups().stream())
+                .hasSize(10);
+    }
+
+    @Test
+    void thePlacementsOfAPointSkipUnusedKeyGroupsAndStayFew() throws IOException {
+        assertThat(manifest().marked().placements()).extracting(Placement::range)
+                .containsExactly(KeyGroupRange.of(130, 130), KeyGroupRange.of(139, 139));
+        assertThat(manifest().marked().placements().get(0).lineage(130).id()).isEqualTo(-2);
+        Placement wide = new Placement("flink", "jobs", KeyGroupRange.of(0, 32767), new Placement.Lineage(7, 32768));
+        Marked marked = new Marked(new Mark("cluster", "id", wide), new TreeMap<>(), new BitSet());
+        new Random(1).ints(8000, 0, 32768).forEach(group -> marked.groups().put(group, Map.of()));
+        BitSet covered = new BitSet();
+        assertThat(marked.placements()).hasSizeLessThanOrEqualTo(2048)
+                .allSatisfy(placement -> placement.range().forEach(covered::set));
+        assertThat(marked.groups().keySet()).allMatch(covered::get);
     }
 
     @Test
@@ -130,10 +163,11 @@ class FormatsTest {
 
     @Test
     void fuzzPath() throws IOException {
-        Fuzz.run(path(), bytes -> bytes, bytes -> {
+        Fuzz.run(path(manifest().marked().file()), bytes -> bytes, bytes -> {
             String text = new String(bytes, StandardCharsets.ISO_8859_1).replaceAll("[^\\w/-]", "_");
-            Mark mark = MarkFileSystem.markOf(new Path(MarkFileSystem.ROOT + text.substring(Math.min(6, text.length()))));
-            return MarkFileSystem.pathOf(new Mark(mark.clusterId(), "id", mark.placement())).toString().getBytes(StandardCharsets.ISO_8859_1);
+            MarkFile file = MarkFileSystem.fileOf(
+                    new Path(MarkFileSystem.ROOT + text.substring(Math.min(6, text.length()))));
+            return path(new MarkFile(new Mark(file.mark().clusterId(), "id", file.mark().placement()), file.groups()));
         });
     }
 }
