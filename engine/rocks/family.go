@@ -101,6 +101,8 @@ type family struct {
 	dropped bool
 	// compression is the setting that Tune applied last.
 	compression string
+	// levelBytes is that of a bulk family, or 0.
+	levelBytes uint64
 }
 
 // families is an immutable set of open families.

@@ -85,6 +85,7 @@ void ks_family_free(ks_family* f);
 void ks_family_set_use(ks_family* f, uint8_t use);
 void ks_family_set_horizon(ks_family* f, uint64_t horizon);
 void ks_family_set_filter(ks_family* f, uint8_t mode);
+void ks_family_set_bulk(ks_family* f);
 
 // See tuning.Usage. Taking the counts resets them.
 typedef struct {

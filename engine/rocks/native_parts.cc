@@ -63,6 +63,9 @@ class Filters : public rocksdb::FilterPolicy {
   std::unique_ptr<const rocksdb::FilterPolicy> bloom_;
 };
 
+// Sweeps and compactions pay for each block, and a bulk family has few other readers.
+constexpr size_t kBulkBlockBytes = 32 << 10;
+
 // Tables builds each SST either with whole keys (and prefixes) in its filter or
 // with prefixes alone. An SST says itself what its filter has, so one reader
 // serves both.
@@ -71,6 +74,9 @@ class Tables : public rocksdb::TableFactory {
   Tables(std::shared_ptr<Switches> switches, rocksdb::BlockBasedTableOptions o) : switches_(std::move(switches)) {
     o.whole_key_filtering = true;
     whole_.reset(rocksdb::NewBlockBasedTableFactory(o));
+    rocksdb::BlockBasedTableOptions large = o;
+    large.block_size = kBulkBlockBytes;
+    bulk_.reset(rocksdb::NewBlockBasedTableFactory(large));
     o.whole_key_filtering = false;
     prefix_.reset(rocksdb::NewBlockBasedTableFactory(o));
   }
@@ -78,6 +84,7 @@ class Tables : public rocksdb::TableFactory {
   const rocksdb::Customizable* Inner() const override { return whole_.get(); }
   rocksdb::Status PrepareOptions(const rocksdb::ConfigOptions& o) override {
     rocksdb::Status s = whole_->PrepareOptions(o);
+    if (s.ok()) s = bulk_->PrepareOptions(o);
     return s.ok() ? prefix_->PrepareOptions(o) : s;
   }
   rocksdb::Status ValidateOptions(const rocksdb::DBOptions& db, const rocksdb::ColumnFamilyOptions& cf) const override {
@@ -93,7 +100,8 @@ class Tables : public rocksdb::TableFactory {
   rocksdb::TableBuilder* NewTableBuilder(const rocksdb::TableBuilderOptions& o,
                                          rocksdb::WritableFileWriter* file) const override {
     bool prefix = switches_->filter.load(std::memory_order_relaxed) == kFilterPrefix;
-    return (prefix ? prefix_ : whole_)->NewTableBuilder(o, file);
+    bool bulk = switches_->bulk.load(std::memory_order_relaxed);
+    return (bulk ? bulk_ : prefix ? prefix_ : whole_)->NewTableBuilder(o, file);
   }
   bool IsDeleteRangeSupported() const override { return true; }
 #if ROCKSDB_MAJOR >= 9
@@ -104,7 +112,7 @@ class Tables : public rocksdb::TableFactory {
 
  private:
   std::shared_ptr<Switches> switches_;
-  std::unique_ptr<rocksdb::TableFactory> whole_, prefix_;
+  std::unique_ptr<rocksdb::TableFactory> whole_, prefix_, bulk_;
 };
 
 }  // namespace

@@ -39,6 +39,7 @@ enum MergeKind : uint8_t {
 struct Switches {
   std::atomic<uint8_t> use{kScanned};
   std::atomic<uint8_t> filter{kFilterNone};
+  std::atomic<bool> bulk{false};  // see bulk.go
   std::atomic<uint64_t> horizon{0};  // see engine.Expirer
   std::atomic<uint8_t> newest{kScanned};  // the use that the newest memtable was made for
   // Keys, in order, before which manual compactions begin a new file. Use std::atomic_load and atomic_store.

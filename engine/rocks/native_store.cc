@@ -297,6 +297,8 @@ void ks_family_set_use(ks_family* f, uint8_t use) { f->switches->use.store(use);
 void ks_family_set_horizon(ks_family* f, uint64_t horizon) { f->switches->horizon.store(horizon); }
 void ks_family_set_filter(ks_family* f, uint8_t mode) { f->switches->filter.store(mode); }
 
+void ks_family_set_bulk(ks_family* f) { f->switches->bulk.store(true); }
+
 ks_status ks_unpack_batch(ks_store* s, const char* packed, size_t len, rocksdb_writebatch_t* batch) {
   return Guarded([&] {
     ks_status failed = s->watch->Error();

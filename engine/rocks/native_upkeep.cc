@@ -76,7 +76,9 @@ uint64_t Backlog(const Family& f, uint64_t many) {
   // What RocksDB does not mean to compact would hold the writes back for ever.
   uint64_t pending = 0;
   f.db->GetIntProperty(f.handle, "rocksdb.estimate-pending-compaction-bytes", &pending);
-  const uint64_t excess = std::min(between - std::min(between, last / 3), pending >> 20);
+  // A bulk family's level 0 brings a third of its size at once, up to 256 MiB.
+  const uint64_t usual = last / 3 + (f.switches->bulk.load() ? std::min<uint64_t>(last, 512) : 0);
+  const uint64_t excess = std::min(between - std::min(between, usual), pending >> 20);
   if (excess < kToleratedMiB) return level0;
   return std::max(level0, many + (excess - kToleratedMiB) / (kStepMiB + last / 100));
 }

@@ -6,6 +6,7 @@ import "C"
 
 import (
 	"fmt"
+	"maps"
 	"strings"
 	"unsafe"
 
@@ -46,22 +47,34 @@ func (s *Store) TakeUsage(id engine.FamilyID) (u tuning.Usage, err error) {
 
 // Tune sets the memtable, filter and compression of a state's family. Only the
 // compression may be left on auto. It may run beside the writer, one call at a time.
+// A bulk family stays one, and needs a call from time to time to follow its size.
 func (s *Store) Tune(id engine.FamilyID, to tuning.Switches) error {
 	use, knownUse := memtables[to.Memtable]
 	filter, knownFilter := filterModes[to.Filter]
 	if !knownUse || !knownFilter || id == engine.MetaFamily {
 		return fmt.Errorf("tuning family %d to %+v: %w", id, to, base.ErrInvalid)
 	}
-	var flush, recompress bool
+	var flush bool
+	var levelBytes uint64
+	options := map[string]string{}
 	err := s.inFamily(id, "tuning", func(f *family) error {
 		C.ks_family_set_use(f.ref, C.uint8_t(use))
 		C.ks_family_set_filter(f.ref, C.uint8_t(filter))
 		flush = use == engine.UseScanned && C.ks_family_is_hashed(f.ref) != 0 && s.property(f, propActiveEntries) >= maxScannedHashEntries
-		recompress = f.compression != to.Compression
+		if f.compression != to.Compression {
+			options["compression_per_level"] = codecsOption(to.Compression)
+		}
+		if levelBytes = f.levelBytes; to.Bulk {
+			C.ks_family_set_bulk(f.ref)
+			levelBytes = bulkLevelBytes(s.property(f, propDiskBytes), f.levelBytes)
+		}
+		if levelBytes != f.levelBytes {
+			maps.Copy(options, s.driver.bulkOptions(levelBytes))
+		}
 		return nil
 	})
-	if err == nil && recompress {
-		err = s.setCompression(id, to.Compression)
+	if err == nil && len(options) > 0 {
+		err = s.setOptions(id, options, func(f *family) { f.compression, f.levelBytes = to.Compression, levelBytes })
 	}
 	if err == nil && flush {
 		err = s.Flush()
@@ -69,9 +82,13 @@ func (s *Store) Tune(id engine.FamilyID, to tuning.Switches) error {
 	return err
 }
 
-// setCompression writes to the MANIFEST, so it takes the precautions of EnsureFamily.
-func (s *Store) setCompression(id engine.FamilyID, setting string) error {
-	if err := s.enter("setting compression"); err != nil {
+// setOptions writes to the MANIFEST, so it takes the precautions of EnsureFamily.
+func (s *Store) setOptions(id engine.FamilyID, options map[string]string, applied func(*family)) error {
+	var names, values []string
+	for name, value := range options {
+		names, values = append(names, name), append(values, value)
+	}
+	if err := s.enter("setting options"); err != nil {
 		return err
 	}
 	defer s.gate.leave()
@@ -81,7 +98,7 @@ func (s *Store) setCompression(id engine.FamilyID, setting string) error {
 	defer s.writer.Unlock()
 	s.altering.Lock()
 	defer s.altering.Unlock()
-	return s.inFamily(id, "setting compression", func(f *family) error {
+	return s.inFamily(id, "setting options", func(f *family) error {
 		if f.dropped {
 			return base.ErrNotFound
 		}
@@ -91,10 +108,10 @@ func (s *Store) setCompression(id engine.FamilyID, setting string) error {
 		if err := s.room(familyRoom); err != nil {
 			return err
 		}
-		if err := s.db.SetOptionsCF(f.handle, []string{"compression_per_level"}, []string{codecsOption(setting)}); err != nil {
+		if err := s.db.SetOptionsCF(f.handle, names, values); err != nil {
 			return s.manifestFailed(classify(err))
 		}
-		f.compression = setting
+		applied(f)
 		return nil
 	})
 }

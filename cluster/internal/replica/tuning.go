@@ -37,7 +37,9 @@ func (r *Replica) withSwitches(do func(*accel.Store) error) error {
 	// The view is read under the store's lock, so that an older one never wins.
 	err = s.Configure(func(id engine.FamilyID) tuning.Switches {
 		if v, err := r.host.View(); err == nil && v.StateByID(uint32(id)) != nil {
-			return v.StateByID(uint32(id)).Tuning
+			switches := v.StateByID(uint32(id)).Tuning
+			switches.Bulk = v.StateByID(uint32(id)).Kind == state.KindBranched.String()
+			return switches
 		}
 		return tuning.Switches{}
 	})

@@ -32,8 +32,8 @@ func (t *tree) backlog() *Backlog {
 		opens += s.opens
 		b.Left -= min(b.Left, s.found.keptBytes+s.found.freedBytes)
 	}
-	// A sweep reads the whole tree, so it waits for a share of it.
-	share := b.KeptBytes / 4
+	// A sweep reads the whole tree, so it waits until just before writers would have to help.
+	share := b.KeptBytes * 7 / 16
 	if t.growing() {
 		share = b.KeptBytes
 	}

@@ -45,7 +45,11 @@ func (s *Store) choices(f *family, storage tuning.Storage) map[string]tuning.Cho
 	if f.options.Merge != engine.MergeNone {
 		merge = tuning.Choice{Active: tuning.On, Reason: fmt.Sprintf("adds need no read; at most %d operands per key in a memtable", storage.MaxOperands)}
 	}
-	compression := tuning.Choice{Active: "tiered", Reason: "LZ4 on the top two levels in use, zstd below"}.Unless(f.switches.Compression)
+	compression := tuning.Choice{Active: "tiered", Reason: "LZ4 on the top two levels in use, zstd below"}
+	if f.switches.Bulk {
+		compression = tuning.Choice{Active: tuning.LZ4, Reason: "the rows of a branched state are often rewritten"}
+	}
+	compression = compression.Unless(f.switches.Compression)
 	var filterBytes uint64
 	for _, t := range storage.Tables {
 		compression.Reason += fmt.Sprintf("; L%d %s %d bytes in %d", t.Level, t.Codec, t.RawBytes, t.DataBytes)

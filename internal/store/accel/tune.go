@@ -100,7 +100,7 @@ func (s *Store) eachState(do func(*family) error) (all error) {
 func (s *Store) tune(f *family) error {
 	below, ok := s.below.(tunable)
 	to := f.resolved()
-	if !ok || to == f.tuned {
+	if !ok || to == f.tuned && !to.Bulk {
 		return nil
 	}
 	err := below.Tune(f.id, to)
@@ -114,5 +114,8 @@ func (s *Store) tune(f *family) error {
 func (f *family) resolved() tuning.Switches {
 	to := f.switches
 	to.Memtable, to.Filter = f.advisor.Memtable().Unless(to.Memtable).Active, f.advisor.Filter().Unless(to.Filter).Active
+	if to.Bulk && to.Compression == "" {
+		to.Compression = tuning.LZ4
+	}
 	return to
 }

@@ -39,6 +39,9 @@ type Switches struct {
 	Filter      string `json:"filter,omitempty"`
 	Merge       string `json:"merge,omitempty"`
 	Compression string `json:"compression,omitempty"`
+	// Bulk says that rows arrive in large sorted writes, and are seldom read. It follows from the
+	// state's kind, and is no switch.
+	Bulk bool `json:"-"`
 }
 
 // Definition describes one switch.
