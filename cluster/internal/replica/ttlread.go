@@ -76,7 +76,7 @@ func (r *Replica) proposeExpiry(ctx context.Context, action raftfsm.ExpiryAction
 type ttlRead struct {
 	states    map[engine.FamilyID]*readState
 	needsTick bool
-	atLeader  bool // although it names none
+	atLeader  bool
 	bytes     int
 }
 
@@ -98,13 +98,16 @@ func (t *ttlRead) names(r *Replica, id engine.FamilyID) {
 	if t.states[id] == nil {
 		t.states[id] = &readState{}
 	}
+	t.atLeader = t.atLeader || d.TTL.Ms != 0
 	t.needsTick = t.needsTick || followsClock(d)
 }
 
 // view is replica.view with a shard clock that is fresh enough.
 func (t *ttlRead) view(ctx context.Context, r *Replica, route Route) (*raftfsm.ReadView, error) {
-	if t.states != nil || t.atLeader { // ticks, refreshes and clean-ups are the leader's
+	if t.atLeader { // ticks, refreshes and clean-ups are the leader's
 		route.Consistency.AnyReplica = false
+	} else if route.Consistency.AnyReplica { // their TTLs have been removed, so nothing more expires
+		t.states = nil
 	}
 	if t.needsTick && r.Healthy() == nil {
 		if err := r.freshenClock(ctx, freshClockMs); err != nil {
