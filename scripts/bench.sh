@@ -23,6 +23,7 @@
 #   flights  that commit's flights job on its nodes and on this build's: FLIGHTS_ROWS
 #            (3000000) rows, repeating FLIGHTS_CSV (the example's file)
 #   shards   the flights job and idle CPU with 4 and 128 shards
+#   distance round trips per write and read, with ROUND_TRIP_MS (20) between the nodes
 #   memory   peak memory with ten times MEMORY_MIB (256) of state
 #   tls      TLS with a per-keyspace role against plaintext
 #   import   keelctl import against batches, and its memory with IMPORT_ROWS (200000) and
@@ -48,6 +49,7 @@ set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 . scripts/bench-scale.sh
 . scripts/bench-import.sh
+. scripts/bench-distance.sh
 
 shards=${SHARDS:-4}
 clients=${CLIENTS:-1,64,256}
@@ -98,6 +100,7 @@ clean_up() {
     local code=$?
     trap - EXIT
     stop_nodes 1 2 3
+    [ -z "${relay_pid:-}" ] || kill "$relay_pid" || true
     rm -rf .bench/n1 .bench/n2 .bench/n3
     exit "$code"
 }
@@ -406,6 +409,7 @@ run_checkpoints() {
 parts=("$@")
 [ "${#parts[@]}" -gt 0 ] || parts=(engine writes reads ttl ttldisk broadcast resume restart checkpoints)
 for p in "${parts[@]}"; do
+    [ "$p" != distance ] || continue
     case $p in engine | writes | reads | baseline | flights | shards | memory | tls | import | ttl | ttldisk | broadcast | console | jobs | quota | python | resume | restart | checkpoints | checkpoint | modes | rollback | restore | catchup | rescale | ageing | size | states | pgo) ;; *) usage "$p" ;; esac
 done
 

@@ -111,6 +111,7 @@ check_ports() {
 start_node() {
     local i=$1
     mkdir -p "$dir"
+    KEELSTATE_ADVERTISE_RAFT_ADDR=127.0.0.1:$((${relay_ports:-$raft} + i)) \
     KEELSTATE_CERTS_DIR=${node_certs:+$node_certs/n$i} setsid "${node_binary:-bin/keelstate-node}" --node-id "n$i" --data-dir "$dir/n$i" \
         --grpc-addr "127.0.0.1:$((grpc + i))" --raft-addr "127.0.0.1:$((raft + i))" \
         --gossip-addr "127.0.0.1:$((gossip + i))" --http-addr "127.0.0.1:$((http + i))" \

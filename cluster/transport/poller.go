@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/net/distance"
 )
 
 // TermAnswer is what a node answers about one group in a term poll.
@@ -130,7 +131,8 @@ type PollerOptions struct {
 	// Timeout bounds one round. Default 1 s.
 	Timeout time.Duration
 	// Rounds bounds the rounds to one node that are under way at once, so that
-	// a lost answer does not hold up the next round. Default 2.
+	// a lost answer does not hold up the next round. Default 2. A far
+	// node gets more, spread over its round trip.
 	Rounds int
 }
 
@@ -151,8 +153,11 @@ type Poller struct {
 
 // pollNode is guarded by Poller.mu.
 type pollNode struct {
-	waiting []pollWaiter // arrived, in no round yet
-	rounds  int          // under way
+	waiting []pollWaiter   // arrived, in no round yet
+	rounds  int            // under way
+	begun   time.Time      // the newest round
+	due     bool           // a timer is going to start a round beyond PollerOptions.Rounds
+	away    distance.Meter // has a lock of its own
 }
 
 type pollWaiter struct {
@@ -202,9 +207,53 @@ func (p *Poller) add(node base.NodeID, w pollWaiter) {
 	start := n.rounds < p.opts.Rounds
 	if start {
 		n.rounds++
+	} else {
+		p.overlapLocked(node, n)
 	}
 	p.mu.Unlock()
-	if start && !p.t.spawn(func() { p.run(node, n) }) {
+	if start {
+		p.start(node, n)
+	}
+}
+
+// maxOverlappingPolls is reached only if the answers stay away.
+const maxOverlappingPolls = 32
+
+// overlapLocked has a further round start soon, if the node is far.
+func (p *Poller) overlapLocked(node base.NodeID, n *pollNode) {
+	// Its callers have waited for a gap of their own.
+	gap := distance.Gap(n.away.RoundTrip(), 0) / 2
+	if gap == 0 || n.due {
+		return
+	}
+	n.due = true
+	time.AfterFunc(time.Until(n.begun.Add(gap)), func() {
+		p.mu.Lock()
+		n.due = false
+		start := len(n.waiting) > 0 && n.rounds < maxOverlappingPolls
+		if start {
+			n.rounds++
+		}
+		p.mu.Unlock()
+		if start {
+			p.start(node, n)
+		}
+	})
+}
+
+// RoundTrip is the network's part of the time of recent polls of a node, or 0 if there were none.
+func (p *Poller) RoundTrip(node base.NodeID) time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if n := p.mu.nodes[node]; n != nil {
+		return n.away.RoundTrip()
+	}
+	return 0
+}
+
+// start runs a round that has been counted.
+func (p *Poller) start(node base.NodeID, n *pollNode) {
+	if !p.t.spawn(func() { p.run(node, n) }) {
 		p.mu.Lock()
 		n.rounds--
 		failed := n.waiting
@@ -226,8 +275,13 @@ func (p *Poller) run(node base.NodeID, n *pollNode) {
 			p.mu.Unlock()
 			return
 		}
+		begun := time.Now()
+		n.begun = begun
 		p.mu.Unlock()
 		answers, err := p.round(node, groups)
+		if err == nil {
+			n.away.Observe(time.Since(begun))
+		}
 		for _, w := range batch {
 			r := PollResult{Node: node, Err: err}
 			if err == nil {

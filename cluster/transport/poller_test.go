@@ -69,7 +69,9 @@ func TestPollStalledAnswers(t *testing.T) {
 
 // TestPollNeverStale: many readers, a term that grows, delays: what a read gets
 // is never below the term at its arrival.
-func TestPollNeverStale(t *testing.T) {
+func TestPollNeverStale(t *testing.T) { synctest.Test(t, pollNeverStale) }
+
+func pollNeverStale(t *testing.T) {
 	n := memnet.New(3)
 	a, b := startNode(t, n, "a"), startNode(t, n, "b")
 	n.SetDelay("a", "b", 0, 300*time.Microsecond)

@@ -167,6 +167,7 @@ func mayImport() map[string][]string {
 		"internal/state/ttl":              {"internal/base"},
 		"internal/net/certs":              {},
 		"internal/net/connlimit":          {},
+		"internal/net/distance":           {},
 		"internal/net/audit":              {"internal/net/certs"},
 		"cmd/internal/cliout":             {},
 		"cmd/internal/unheeded":           {},

@@ -25,8 +25,10 @@ const (
 	// that could not be read would stop every replica.
 	maxEntryMutations = raftfsm.MaxCommandMutations / 2
 	maxEntryItems     = raftfsm.MaxCommandItems / 2
-	// maxEntriesInFlight entries are proposed and not yet applied.
+	// maxEntriesInFlight entries are proposed and not yet applied, or maxEntriesFar
+	// if the followers are far.
 	maxEntriesInFlight = 4
+	maxEntriesFar      = 16
 	// With an entry in flight, the next goes when the queue is worth as much: it
 	// holds as many requests as are in flight, or so many bytes.
 	worthwhileBytes = 256 << 10
@@ -60,11 +62,13 @@ type Proposer struct {
 	stamp func() (stampMs uint64, err error)
 	// await waits for a future of raft, which may never answer once raft is
 	// shut down.
-	await   func(raft.Future) error
-	metrics *metrics.Group
-	waves   *Waves
+	await func(raft.Future) error
+	// roundTrip is the network's part of the time that a commit takes.
+	roundTrip func() time.Duration
+	metrics   *metrics.Group
+	waves     *Waves
 
-	inFlight chan proposed // capacity maxEntriesInFlight; closed by the batcher
+	inFlight chan proposed // capacity maxEntriesFar; closed by the batcher
 
 	wg sync.WaitGroup
 	mu struct {
@@ -89,10 +93,10 @@ type proposed struct {
 }
 
 // New starts a proposer; the functions are described at its fields.
-func New(propose func([]byte, time.Duration) raft.ApplyFuture,
+func New(propose func([]byte, time.Duration) raft.ApplyFuture, roundTrip func() time.Duration,
 	stamp func() (uint64, error), await func(raft.Future) error, m *metrics.Group, waves *Waves) *Proposer {
-	p := &Proposer{propose: propose, stamp: stamp, await: await, metrics: m, waves: waves,
-		inFlight: make(chan proposed, maxEntriesInFlight)}
+	p := &Proposer{propose: propose, roundTrip: roundTrip, stamp: stamp, await: await, metrics: m, waves: waves,
+		inFlight: make(chan proposed, maxEntriesFar)}
 	p.mu.wake = sync.NewCond(&p.mu)
 	p.wg.Add(2)
 	go p.batch()
@@ -127,8 +131,7 @@ func (p *Proposer) take() []Write {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for !p.mu.closed && !p.mu.pace.ready(len(p.mu.queue), p.mu.bytes) {
-		p.mu.wakeAt = p.mu.pace.enough()
-		p.mu.wake.Wait()
+		p.waitLocked()
 	}
 	if w := p.waves.ahead(); w != nil && !p.mu.closed && p.mu.bytes < worthwhileBytes {
 		p.mu.Unlock()
@@ -162,6 +165,31 @@ func (p *Proposer) take() []Write {
 	return taken
 }
 
+// waitLocked waits until the queue may be ready.
+func (p *Proposer) waitLocked() {
+	p.mu.wakeAt = p.mu.pace.enough()
+	switch {
+	case p.mu.pace.gap() == 0 || p.mu.pace.full():
+	case len(p.mu.queue) == 0:
+		p.mu.wakeAt = 1
+	default:
+		timer := time.AfterFunc(p.mu.pace.untilDue(), func() {
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			p.mu.wake.Broadcast()
+		})
+		defer timer.Stop()
+	}
+	p.mu.wake.Wait()
+}
+
+// gap is that of the pace.
+func (p *Proposer) gap() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.mu.pace.gap()
+}
+
 // lingerLocked waits for requests that are on their way, at most as long as
 // pace says.
 func (p *Proposer) lingerLocked() {
@@ -187,6 +215,7 @@ func (p *Proposer) lingerLocked() {
 func (p *Proposer) landed(requests int, took time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.mu.pace.roundTrip = p.roundTrip()
 	p.mu.pace.land(requests, len(p.mu.queue), took)
 	p.mu.wake.Signal()
 }
@@ -216,7 +245,8 @@ func (p *Proposer) batch() {
 		}
 		entry := raftfsm.AppendWrite(make([]byte, 0, size), stamp, revision, requests...)
 		p.metrics.Entry(len(writes), len(entry))
-		p.inFlight <- proposed{wave: p.waves.join(), future: p.propose(entry, raftgroup.EnqueueTimeout), writes: writes, at: time.Now()}
+		p.inFlight <- proposed{wave: p.waves.join(p.gap()), future: p.propose(entry, raftgroup.EnqueueTimeout),
+			writes: writes, at: time.Now()}
 	}
 }
 

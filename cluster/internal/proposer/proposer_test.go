@@ -60,7 +60,7 @@ func startProposer(t testing.TB, r *fakeRaft, stamp func() (uint64, error)) *Pro
 	if stamp == nil {
 		stamp = func() (uint64, error) { return 1, nil }
 	}
-	return New(r.propose, stamp, func(f raft.Future) error { return f.Error() }, fakeMetrics(t), new(Waves))
+	return New(r.propose, near, stamp, func(f raft.Future) error { return f.Error() }, fakeMetrics(t), new(Waves))
 }
 
 // numbered is a write that can be told from others, of about size bytes.

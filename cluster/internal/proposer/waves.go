@@ -1,6 +1,7 @@
 package proposer
 
 import (
+	"cmp"
 	"sync"
 	"time"
 )
@@ -23,7 +24,7 @@ type Waves struct {
 }
 
 type wave struct {
-	begun           time.Time
+	ends            time.Time
 	entries, landed int
 	over            chan struct{}
 }
@@ -31,7 +32,7 @@ type wave struct {
 // ended does not wait for the last quarter, so that slow shards do not slow the others.
 func (w *wave) ended() bool { return 4*w.landed >= 3*w.entries }
 
-func (w *wave) timeLeft() time.Duration { return maxWaveTime - time.Since(w.begun) }
+func (w *wave) timeLeft() time.Duration { return time.Until(w.ends) }
 
 // ahead returns the wave that a new entry has to wait for, or nil.
 func (ws *Waves) ahead() *wave {
@@ -53,11 +54,12 @@ func (w *wave) wait() {
 }
 
 // join adds an entry to the current wave or begins one. The caller passes the result to land.
-func (ws *Waves) join() *wave {
+// A wave to far followers holds others back only for the gap of its first entry.
+func (ws *Waves) join(gap time.Duration) *wave {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	if ws.current == nil || ws.current.timeLeft() <= 0 {
-		ws.current = &wave{begun: time.Now(), over: make(chan struct{})}
+		ws.current = &wave{ends: time.Now().Add(min(cmp.Or(gap, maxWaveTime), maxWaveTime)), over: make(chan struct{})}
 	}
 	ws.current.entries++
 	return ws.current

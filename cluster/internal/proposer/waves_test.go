@@ -30,7 +30,7 @@ func newSharingNode(t *testing.T, shards int) *sharingNode {
 		}
 	}
 	for range shards {
-		p := New(n.raft.propose, func() (uint64, error) { return 1, nil }, await, fakeMetrics(t), waves)
+		p := New(n.raft.propose, near, func() (uint64, error) { return 1, nil }, await, fakeMetrics(t), waves)
 		t.Cleanup(p.Close)
 		n.shards = append(n.shards, p)
 	}

@@ -21,6 +21,8 @@ type fakePoller struct {
 	asked []base.NodeID
 }
 
+func (p *fakePoller) RoundTrip(base.NodeID) time.Duration { return 0 }
+
 func (p *fakePoller) Poll(ctx context.Context, node base.NodeID, _ base.GroupID) (transport.TermAnswer, error) {
 	p.mu.Lock()
 	p.asked = append(p.asked, node)

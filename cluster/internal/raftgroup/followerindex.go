@@ -10,7 +10,7 @@ import (
 // call, which starts after they have arrived.
 type FollowerIndex struct {
 	rounds *readIndexer
-	// askedAt is when the last successful call began.
+	// askedAt is when a recent successful call began. One that ends late may set it back, which is safe.
 	askedAt atomic.Pointer[time.Time]
 }
 

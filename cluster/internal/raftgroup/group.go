@@ -60,9 +60,11 @@ type Group struct {
 	// learners holds, under life, the commit index at which this leader first
 	// looked at promoting a learner.
 	learners map[raft.ServerID]uint64
-	// lateness orders the voters that are asked for a confirmation; owned by the
-	// round that runs.
-	lateness map[raft.ServerID]int
+	// lateness orders the voters that are asked for a confirmation. It holds a
+	// map[raft.ServerID]int that the last round to end has made.
+	lateness atomic.Value
+	// roundTrip is a time.Duration: see RoundTrip.
+	roundTrip atomic.Int64
 	// lastPoll is the newest result of PollMembers.
 	lastPoll atomic.Pointer[memberPoll]
 	// Pulse is what liveness is told by.
@@ -95,6 +97,7 @@ type Office struct {
 // poller asks other nodes for the highest term they ever stored or voted.
 type poller interface {
 	Poll(ctx context.Context, node base.NodeID, group base.GroupID) (transport.TermAnswer, error)
+	RoundTrip(base.NodeID) time.Duration
 }
 
 // Hooks are what differs between the system group and a shard replica.
@@ -464,19 +467,19 @@ func (g *Group) Voters() ([]raft.Server, bool, error) {
 	return voters, self, nil
 }
 
-// hedgeAfter is how long a voter may take to confirm before the others are
+// hedgeAfter is how long a voter may take, beyond the round trip, to confirm before the others are
 // asked too: far above an answer, far below what a reader notices.
 const hedgeAfter = 10 * time.Millisecond
 
 // askVoters polls as many of the other voters as are needed, those first that
 // confirmed last; the others too when one refuses, fails or takes long. It
-// returns how many confirmed, as soon as need have. Only the rounds of the read
-// indexer call it, one at a time.
+// returns how many confirmed, as soon as need have.
 func (g *Group) askVoters(ctx context.Context, voters []raft.Server, term uint64, need int) int {
 	ctx, cancel := context.WithTimeout(ctx, 2*g.opts.ElectionTimeout)
 	defer cancel()
 	others := slices.DeleteFunc(slices.Clone(voters), func(s raft.Server) bool { return s.ID == raft.ServerID(g.Replica) })
-	slices.SortStableFunc(others, func(a, b raft.Server) int { return cmp.Compare(g.lateness[a.ID], g.lateness[b.ID]) })
+	lateness, _ := g.lateness.Load().(map[raft.ServerID]int)
+	slices.SortStableFunc(others, func(a, b raft.Server) int { return cmp.Compare(lateness[a.ID], lateness[b.ID]) })
 	type answer struct {
 		id      raft.ServerID
 		confirm bool
@@ -493,7 +496,7 @@ func (g *Group) askVoters(ctx context.Context, voters []raft.Server, term uint64
 		}
 	}
 	ask(need)
-	hedge := time.NewTimer(hedgeAfter)
+	hedge := time.NewTimer(hedgeAfter + g.RoundTrip())
 	defer hedge.Stop()
 	granted, heard := 0, map[raft.ServerID]bool{}
 	for granted < need && len(heard) < len(others) {
@@ -513,12 +516,12 @@ func (g *Group) askVoters(ctx context.Context, voters []raft.Server, term uint64
 	for i, s := range others {
 		switch {
 		case i >= asked:
-			late[s.ID] = g.lateness[s.ID]
+			late[s.ID] = lateness[s.ID]
 		case !heard[s.ID]:
 			late[s.ID] = 1 // asked in vain, or slower than the others
 		}
 	}
-	g.lateness = late
+	g.lateness.Store(late)
 	return granted
 }
 

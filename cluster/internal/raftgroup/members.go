@@ -151,5 +151,6 @@ func (g *Group) PollMembers() map[raft.ServerID]transport.TermAnswer {
 		}
 	}
 	g.lastPoll.Store(&memberPoll{g.Raft.CurrentTerm(), out})
+	g.noteRoundTrip(servers, out)
 	return out
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/net/distance"
 )
 
 // readPoint is what a confirmed round gives to the reads that waited for it.
@@ -18,7 +19,8 @@ type readPoint struct {
 
 // readIndexer confirms the office of a leader for linearizable reads, in
 // rounds: a round serves exactly the reads that arrived before it started
-// (CL2). One round runs at a time; what arrives meanwhile shares the next.
+// (CL2). One round runs at a time; what arrives meanwhile shares the next. Only
+// rounds that spend their time on the network overlap.
 type readIndexer struct {
 	// round notes term and index, polls the voters, and says what it found.
 	round func(context.Context) readPoint
@@ -27,6 +29,9 @@ type readIndexer struct {
 
 	// wake has one slot: a read waits.
 	wake chan struct{}
+	// overlapping has a slot for each round that runs on a goroutine of its own.
+	overlapping chan struct{}
+	away        distance.Meter
 
 	wg sync.WaitGroup
 	mu struct {
@@ -47,8 +52,12 @@ type readIndexer struct {
 // readers that were answered together come back together.
 const maxReadLinger = 250 * time.Microsecond
 
+// maxOverlappingRounds is reached only if the answers stay away.
+const maxOverlappingRounds = 16
+
 func newReadIndexer(ctx context.Context, round func(context.Context) readPoint) *readIndexer {
-	return &readIndexer{ctx: ctx, round: round, wake: make(chan struct{}, 1)}
+	return &readIndexer{ctx: ctx, round: round, wake: make(chan struct{}, 1),
+		overlapping: make(chan struct{}, maxOverlappingRounds)}
 }
 
 // wait returns the index that a read which arrived now must see applied.
@@ -95,6 +104,7 @@ func (r *readIndexer) run() {
 		r.mu.Lock()
 		batch := r.mu.waiting
 		r.mu.waiting, r.mu.full = nil, nil
+		gap := distance.Gap(r.away.RoundTrip(), r.mu.took)
 		if len(batch) == 0 && r.ctx.Err() != nil {
 			r.mu.running = false
 			r.mu.Unlock()
@@ -108,16 +118,45 @@ func (r *readIndexer) run() {
 			}
 			continue
 		}
-		start := time.Now()
-		p := r.round(r.ctx)
-		took := time.Since(start)
-		r.mu.Lock()
-		r.mu.took += (took - r.mu.took) / 8
-		r.mu.expected = len(batch) + len(r.mu.waiting)
-		r.mu.Unlock()
-		for _, ch := range batch {
-			ch <- p
+		if gap == 0 {
+			r.serve(batch)
+		} else {
+			r.overlap(batch, gap)
 		}
+	}
+}
+
+// overlap starts a round, and waits for it no longer than gap.
+func (r *readIndexer) overlap(batch []chan readPoint, gap time.Duration) {
+	r.overlapping <- struct{}{}
+	served := make(chan struct{})
+	r.wg.Go(func() {
+		r.serve(batch)
+		<-r.overlapping
+		close(served)
+	})
+	timer := time.NewTimer(gap)
+	defer timer.Stop()
+	select {
+	case <-served:
+	case <-timer.C:
+	}
+}
+
+// serve runs a round for reads that have all arrived.
+func (r *readIndexer) serve(batch []chan readPoint) {
+	start := time.Now()
+	p := r.round(r.ctx)
+	took := time.Since(start)
+	if p.err == nil {
+		r.away.Observe(took)
+	}
+	r.mu.Lock()
+	r.mu.took += (took - r.mu.took) / 8
+	r.mu.expected = len(batch) + len(r.mu.waiting)
+	r.mu.Unlock()
+	for _, ch := range batch {
+		ch <- p
 	}
 }
 
@@ -142,6 +181,6 @@ func (r *readIndexer) linger() {
 	}
 }
 
-// close waits for the running round; the context given at construction must
+// close waits for the running rounds; the context given at construction must
 // have ended.
 func (r *readIndexer) close() { r.wg.Wait() }

@@ -23,7 +23,9 @@ func TestReadNeverSharesARoundThatRunsProperty(t *testing.T) {
 		each := rapid.IntRange(1, 30).Draw(rt, "reads")
 		var commit, running, rounds atomic.Uint64
 		ctx, cancel := context.WithCancel(context.Background())
-		r := newReadIndexer(ctx, func(context.Context) readPoint {
+		var r *readIndexer
+		r = newReadIndexer(ctx, func(context.Context) readPoint {
+			r.away.Observe(0) // the voters are near, however slow this machine is
 			if running.Add(1) != 1 {
 				rt.Errorf("two rounds run at once")
 			}
@@ -161,6 +163,7 @@ func TestReadersThatComeBackTogetherShareARound(t *testing.T) {
 			time.Sleep(took)
 			return readPoint{}
 		})
+		r.away.Observe(0) // the time is load, not distance
 		read := func() {
 			if _, err := r.wait(ctx); err != nil {
 				t.Error(err)

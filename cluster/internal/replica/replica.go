@@ -171,7 +171,7 @@ func (n *Manager) Open(rec *meta.Shard, self meta.Replica) (_ *Replica, err erro
 		return nil, fmt.Errorf("opening replica %s of %s: %w", self.ReplicaID, rec.ID, err)
 	}
 	r.followerIndex = raftgroup.NewFollowerIndex(r.Ctx, r.catchUpWithLeader)
-	r.writes = proposer.New(r.propose, r.stampEntry, r.Await, r.metrics, &n.waves)
+	r.writes = proposer.New(r.propose, r.RoundTrip, r.stampEntry, r.Await, r.metrics, &n.waves)
 	err = r.Group.Start(n.opts.Transport, raftgroup.Hooks{
 		FSM:   raftfsm.NewAdapter(r.machine, raftfsm.Hooks{Snapshot: r.snapshotFSM, Restore: r.restoreFSM}),
 		Snaps: r.snaps, GiveUp: r.giveUp, Prepare: r.prepareSnapshot, Refused: r.snapshotRefused, TakeOffice: r.takeOffice, Changed: n.host.Notify, Stopped: r.stopped,
