@@ -56,12 +56,24 @@ func TestFlinkCountsOnceThroughKillsAndSplits(t *testing.T) {
 	t.Setenv("KEELSTATE_CERTS_DIR", filepath.Join(certs, "root"))
 	c.found(2)
 
+	disk := t.TempDir()
+	hasCopies := func(want bool) func() error {
+		return func() error {
+			tables, err := filepath.Glob(filepath.Join(disk, "*", "CURRENT"))
+			if len(tables) > 0 != want {
+				return errors.Join(err, fmt.Errorf("the disk tiers are %q", tables))
+			}
+			return nil
+		}
+	}
 	f := startFlink(t, "state.backend.keelstate.endpoints: "+strings.Join(c.endpoints, ","),
+		"state.backend.keelstate.cache-size: 8kb", "state.backend.keelstate.disk.directories: "+disk,
 		"state.backend.keelstate.tls-dir: "+filepath.Join(certs, "job"))
 	taskManagers := []*procs.Process{f.start("taskmanager"), f.start("taskmanager")}
 	job := f.submitFlights("--parallelism", strconv.Itoa(parallelism))
 	feed := f.feedFlights("output")
 	feed.goesOn("before the faults")
+	f.await("the tasks have disk tiers", hasCopies(true))
 
 	for i := range taskManagers {
 		shard := i + 1
@@ -101,6 +113,7 @@ func TestFlinkCountsOnceThroughKillsAndSplits(t *testing.T) {
 	feed.finish()
 	f.cancel(job)
 	feed.judge()
+	f.await("the disk tiers are gone, also those of the killed TaskManagers", hasCopies(false))
 
 	f.await("of the checkpoints that it knows, only the retained one has marks", func() error {
 		completed, restored := f.checkpoints()

@@ -6,7 +6,6 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import io.keelstate.client.testing.LocalCluster;
-import io.keelstate.flink.internal.cluster.Mark;
 import io.keelstate.flink.internal.cluster.MarkFileSystem;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -153,7 +152,6 @@ class NeighboursTest {
             cluster.kill(0);
             try {
                 rig.disposeBackends();
-                Mark mark = MarkFileSystem.fileOf(handle).orElseThrow().mark();
                 assertThatThrownBy(() -> new MarkFileSystem().delete(MarkFileSystem.pathIn(handle).get(), false))
                         .hasMessageContaining("tries again");
             } finally {

@@ -106,7 +106,8 @@ final class Rig implements AutoCloseable {
                     .loadStateBackendFromConfig(config, classLoader, null)
                     .createKeyedStateBackend(new KeyedStateBackendParametersImpl<>(env, env.getJobID(), "operator", keys, maxParallelism, range,
                             env.getTaskKvStateRegistry(), now::get, gauges, (name, value) -> {}, own,
-                            config.get(StateBackendOptions.STATE_BACKEND).equals("keelstate") ? restoring : new CloseableRegistry(),
+                            config.get(StateBackendOptions.STATE_BACKEND).equals("keelstate") ? restoring
+                                    : new CloseableRegistry(),
                             managedFraction));
             backends.add(backend);
             return backend;

@@ -3,6 +3,7 @@ package io.keelstate.flink.internal;
 import io.keelstate.flink.internal.cache.Cache;
 import io.keelstate.flink.internal.cache.MemoryPool;
 import io.keelstate.flink.internal.cache.StoreException;
+import io.keelstate.flink.internal.cache.WriteBuffer;
 import io.keelstate.flink.internal.cluster.Application;
 import io.keelstate.flink.internal.cluster.Branches;
 import io.keelstate.flink.internal.cluster.Connection;
@@ -113,8 +114,9 @@ public final class KeyedStore<K> implements AutoCloseable {
         origin = restore.origin();
         upkeep = newThread("cache");
         disk = DiskTier.of(branches, branches.inBackground(), settings.disk(), task, newThread("disk"));
-        cache = new Cache(disk, task.getKeyGroupRange().getStartKeyGroup(), task.getKeyGroupRange().getNumberOfKeyGroups(),
-                restore.sequence(), pool, settings.writeBufferBytes(), upkeep);
+        KeyGroupRange range = task.getKeyGroupRange();
+        cache = new Cache(disk, range.getStartKeyGroup(), range.getNumberOfKeyGroups(), restore.sequence(), pool,
+                new WriteBuffer(settings.writeBufferBytes(), settings.writeBufferGrows(), System::nanoTime), upkeep);
         upkeep.scheduleWithFixedDelay(cache::rebalance, REBALANCE_MS, REBALANCE_MS, TimeUnit.MILLISECONDS);
         tables = new Tables(cache, task.getKeyGroupRange(), classLoader, task.getTtlTimeProvider());
         restore.load(tables, cache);
@@ -261,6 +263,9 @@ public final class KeyedStore<K> implements AutoCloseable {
     @Override
     public synchronized void close() {
         IOUtils.closeQuietly(snapshots);
+        if (disk != null) { // first, because it would take the interruption of its thread for a failure of the disk
+            disk.close();
+        }
         threads.forEach(ScheduledExecutorService::shutdownNow);
         if (cache != null) {
             cache.close();
@@ -268,9 +273,6 @@ public final class KeyedStore<K> implements AutoCloseable {
         if (branches != null) {
             branches.close();
             notices.close();
-        }
-        if (disk != null) {
-            disk.close();
         }
     }
 }

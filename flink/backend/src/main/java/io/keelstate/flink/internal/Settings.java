@@ -22,7 +22,7 @@ import org.apache.flink.configuration.StateChangelogOptions;
 /** The checked settings of a backend. */
 public record Settings(Target target, String keyspace, String application, Optional<Long> cacheBytes, long writeBufferBytes,
         boolean warmUp, Optional<Duration> ttlSweepInterval, boolean takesResumePoints, long resumePointBytes,
-        DiskSettings disk) {
+        DiskSettings disk, boolean writeBufferGrows) {
     /** Flink keeps a file of its metadata in one array. */
     private static final MemorySize MAX_RESUME_POINT = MemorySize.ofMebiBytes(1024);
     private static final String PREFIX = "state.backend.keelstate.";
@@ -91,7 +91,8 @@ public record Settings(Target target, String keyspace, String application, Optio
         }
         return new Settings(Target.of(config), config.get(KeelstateOptions.KEYSPACE), config.get(KeelstateOptions.APPLICATION),
                 cacheBytes, writeBufferBytes, config.get(KeelstateOptions.WARM_UP), sweeps,
-                config.get(KeelstateOptions.RESUME_POINTS_KEEP) != 0, point.getBytes(), diskOf(config));
+                config.get(KeelstateOptions.RESUME_POINTS_KEEP) != 0, point.getBytes(), diskOf(config),
+                config.getOptional(KeelstateOptions.WRITE_BUFFER_SIZE).isEmpty());
     }
 
     private static DiskSettings diskOf(ReadableConfig config) {

@@ -92,15 +92,16 @@ public final class Bench {
         rounds.run(trials);
         heading("A synchronous job at full speed", "job", "backend", "records/s", "lowest", "highest",
                 "against RocksDB", "Flink's CPU per record, microseconds", "the nodes'", "the nodes' ms per MiB",
-                "checkpoint, ms", "remote reads", "cache, MiB", "disk tier, MiB", "a node's peak memory, MiB");
+                "checkpoint, ms", "remote reads", "Flink's bytes read past the page cache per record", "cache, MiB",
+                "disk tier, MiB", "a node's peak memory, MiB");
         for (String trial : trials) {
             String[] words = trial.split(" ");
             String rate = trial + " rate";
             row(words[2], words[1], median(rate), rounds.quantile(rate, 0), rounds.quantile(rate, 1),
                     median(rate) / median("rates rocksdb " + words[2].replace("-1ms", "") + " rate"),
                     median(trial + " cpu"), median(trial + " nodeCpu"), median(trial + " nodeCpuPerMib"),
-                    median(trial + " checkpoint"), median(trial + " remoteReads"), median(trial + " cache"),
-                    median(trial + " disk"), median(trial + " nodeMemory"));
+                    median(trial + " checkpoint"), median(trial + " remoteReads"), median(trial + " diskReads"),
+                    median(trial + " cache"), median(trial + " disk"), median(trial + " nodeMemory"));
         }
     }
 

@@ -11,7 +11,8 @@ final class Meter {
 
     private final List<ProcessHandle> nodes;
 
-    private record Reading(long nanos, long records, long flinkNanos, long nodeNanos, long bytes, long remoteReads) {}
+    private record Reading(long nanos, long records, long flinkNanos, long nodeNanos, long bytes, long remoteReads,
+            long diskReadBytes) {}
 
     Meter(List<ProcessHandle> nodes) {
         this.nodes = nodes;
@@ -21,9 +22,10 @@ final class Meter {
         return process.info().totalCpuDuration().orElseThrow().toNanos();
     }
 
-    private Reading read() {
+    private Reading read() throws IOException {
         return new Reading(System.nanoTime(), Counters.PROCESSED.sum(), cpuNanos(ProcessHandle.current()),
-                nodes.stream().mapToLong(Meter::cpuNanos).sum(), Gauges.sum("bytesWritten"), Gauges.sum("remoteReads"));
+                nodes.stream().mapToLong(Meter::cpuNanos).sum(), Gauges.sum("bytesWritten"), Gauges.sum("remoteReads"),
+                kernelFigure(ProcessHandle.current(), "io", "read_bytes:"));
     }
 
     /** Lets the job warm up for the given time, and then measures as long. */
@@ -46,18 +48,20 @@ final class Meter {
         Trial.report("nodeCpu", (end.nodeNanos - start.nodeNanos) / 1e3 / records);
         Trial.report("nodeCpuPerMib", (end.nodeNanos - start.nodeNanos) / 1e6 / ((end.bytes - start.bytes) / MIB));
         Trial.report("remoteReads", end.remoteReads - start.remoteReads);
+        // It is near 0 where the files fit the page cache.
+        Trial.report("diskReads", (end.diskReadBytes - start.diskReadBytes) / records);
         Trial.report("cache", cache / MIB);
         Trial.report("disk", disk / MIB);
         long peak = 0;
         for (ProcessHandle node : nodes) {
-            peak = Math.max(peak, peakKib(node));
+            peak = Math.max(peak, kernelFigure(node, "status", "VmHWM:"));
         }
         Trial.report("nodeMemory", peak / 1024.0);
     }
 
-    private static long peakKib(ProcessHandle process) throws IOException {
-        return Files.readAllLines(Path.of("/proc", String.valueOf(process.pid()), "status")).stream()
-                .filter(line -> line.startsWith("VmHWM:"))
+    private static long kernelFigure(ProcessHandle process, String file, String name) throws IOException {
+        return Files.readAllLines(Path.of("/proc", String.valueOf(process.pid()), file)).stream()
+                .filter(line -> line.startsWith(name))
                 .mapToLong(line -> Long.parseLong(line.replaceAll("\\D", ""))).sum();
     }
 }

@@ -19,6 +19,9 @@ enum Backend {
         }
         Configuration config = new Configuration().set(KeelstateOptions.ENDPOINTS, LocalCluster.shared().endpoints())
                 .set(KeelstateOptions.CACHE_SIZE, MemorySize.parse(this == CACHE_4_KB ? "4kb" : "16mb"));
+        if (System.getenv().getOrDefault("DISK_TIER", "").isEmpty()) { // with it, few answers would come late
+            config.set(KeelstateOptions.DISK_SIZE, MemorySize.ZERO);
+        }
         return new KeelstateStateBackendFactory().createFromConfig(config, classLoader);
     }
 }

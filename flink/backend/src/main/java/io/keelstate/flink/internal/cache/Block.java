@@ -22,8 +22,8 @@ final class Block {
     /** The store may have the key, so deleting it takes a write. */
     private static final int STORED = 4;
     private static final int FLAG_BITS = 3;
-    /** The block, the headers of its four arrays, and its entries in the group's tree and the dirty set. */
-    private static final int OVERHEAD = 80 + 4 * 20 + 40 + 40;
+    /** The block, the headers of its four arrays, and its entries in the group's index and the dirty list. */
+    private static final int OVERHEAD = 88 + 4 * 20 + 32 + 8;
 
     private static final VarHandle INT = MethodHandles.byteArrayViewVarHandle(int[].class, ByteOrder.LITTLE_ENDIAN);
     private static final int[] NO_ROWS = {};
@@ -40,6 +40,12 @@ final class Block {
     Block older;
     Block newer;
     boolean referenced;
+    /** See {@link Eviction}. A read and a write in a row are one use. */
+    boolean onTrial;
+    byte uses;
+    boolean passedSlowly;
+    /** Its place in its group's list of dirty blocks. */
+    int dirtyIndex;
     int charged;
     int chargedDirty;
 

@@ -4,61 +4,61 @@ import io.keelstate.client.Row;
 import java.util.ArrayList;
 import java.util.Comparator;
 import java.util.HashSet;
-import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.TreeMap;
 
 /** The blocks of all key groups: their bounds, their memory, and which one to evict. */
 final class Blocks {
-    /** The ring that the CLOCK algorithm walks, oldest first after this sentinel. */
-    private final Block ring = new Block(null, RowKeys.FIRST, RowKeys.FIRST);
-    private Set<Block> dirty = new HashSet<>();
-    private int count;
+    private final Eviction eviction = new Eviction();
+    private final Set<Group> dirtyGroups = new HashSet<>();
 
     /** The memory of blocks and filters. */
     long bytes;
     long dirtyRowBytes;
     long dirtyBlockBytes;
 
-    Blocks() {
-        ring.older = ring;
-        ring.newer = ring;
-    }
-
     Block add(Block block) {
-        block.group.blocks.put(block.lo, block);
-        link(block);
-        count++;
+        block.group.add(block);
+        eviction.add(block);
         charge(block, block.footprint(), block.dirtyBytes);
         return block;
     }
 
+    /**
+     * Adds a block for one key that no block covers.
+     *
+     * @param stored its row, if the store has one and it was read
+     * @param near reading it again would be cheap
+     */
+    Block addKey(Group group, byte[] key, List<Row> stored, boolean near) {
+        Block block = new Block(group, key, RowKeys.after(key), stored);
+        block.onTrial = near;
+        return add(block);
+    }
+
     private void remove(Block block) {
         block.group.remove(block);
-        unlink(block);
-        count--;
+        eviction.remove(block);
         charge(block, 0, 0);
     }
 
-    private void link(Block block) {
-        block.older = ring.older;
-        block.newer = ring;
-        ring.older.newer = block;
-        ring.older = block;
-    }
-
-    private static void unlink(Block block) {
-        block.older.newer = block.newer;
-        block.newer.older = block.older;
-    }
-
     private void charge(Block block, int footprint, int dirtyBytes) {
+        List<Block> dirty = block.group.dirty;
         if (dirtyBytes > 0 && block.chargedDirty == 0) {
+            block.dirtyIndex = dirty.size();
             dirty.add(block);
-        } else if (dirtyBytes == 0 && block.chargedDirty > 0) {
-            dirty.remove(block);
+            if (block.dirtyIndex == 0) {
+                dirtyGroups.add(block.group);
+            }
+        } else if (dirtyBytes == 0 && block.chargedDirty > 0 && !dirty.isEmpty()) { // a flush takes the whole list
+            Block last = dirty.get(dirty.size() - 1);
+            dirty.set(block.dirtyIndex, last);
+            last.dirtyIndex = block.dirtyIndex;
+            dirty.remove(dirty.size() - 1);
         }
+        block.group.dirtyBytes += dirtyBytes - block.chargedDirty;
         bytes += footprint - block.charged;
         dirtyRowBytes += dirtyBytes - block.chargedDirty;
         dirtyBlockBytes += (dirtyBytes > 0 ? footprint : 0) - (block.chargedDirty > 0 ? block.charged : 0);
@@ -92,14 +92,17 @@ final class Blocks {
         if (upper != null) {
             join(block, upper);
         }
-        Map.Entry<byte[], Block> lower = block.group.blocks.lowerEntry(block.lo);
-        if (lower != null && RowKeys.compare(lower.getValue().hi, block.lo) == 0) {
-            join(lower.getValue(), block);
+        Block lower = block.group.blocks.before(block);
+        if (lower != null && RowKeys.compare(lower.hi, block.lo) == 0) {
+            join(lower, block);
         }
     }
 
     private void join(Block lower, Block upper) {
         if (lower.liveBytes() + upper.liveBytes() <= Block.MAX_BYTES * 3 / 4) {
+            if (!upper.onTrial) {
+                eviction.keep(lower);
+            }
             remove(upper);
             lower.absorb(upper);
             recharge(lower);
@@ -116,8 +119,8 @@ final class Blocks {
                 while (next < rows.size() && RowKeys.compare(rows.get(next).key(), at) < 0) {
                     next++;
                 }
-                byte[] higher = group.blocks.higherKey(at);
-                block = add(blockOf(group, at, higher != null && RowKeys.compare(higher, end) < 0 ? higher : end, rows, next));
+                byte[] higher = group.blocks.nextStart(at);
+                block = add(blockOf(group, at, RowKeys.compare(higher, end) < 0 ? higher : end, rows, next));
                 added.add(at);
             }
             at = block.hi;
@@ -139,18 +142,35 @@ final class Blocks {
         return new Block(group, lo, hi, rows.subList(first, last));
     }
 
-    /** Takes all dirty rows, in order, for the write-back with the given number. */
-    Map<Integer, List<Row>> flush(long number) {
-        List<Block> sorted = new ArrayList<>(dirty);
-        dirty = new HashSet<>();
-        sorted.sort(Comparator.<Block>comparingInt(b -> b.group.id).thenComparing(b -> b.lo, RowKeys::compare));
-        Map<Integer, List<Row>> rows = new LinkedHashMap<>();
-        for (Block block : sorted) {
-            block.flush(number, rows.computeIfAbsent(block.group.id, g -> new ArrayList<>()));
+    /**
+     * Takes dirty rows for the write-back with the given number: those of the key groups that have most, until it has
+     * so many bytes. The others go on gathering changes.
+     */
+    Map<Integer, List<Row>> flush(long number, long wanted) {
+        List<Group> groups = new ArrayList<>(dirtyGroups);
+        groups.sort(Comparator.comparingLong(group -> -group.dirtyBytes));
+        Map<Integer, List<Row>> rows = new TreeMap<>();
+        long before = dirtyRowBytes;
+        for (int i = 0; i < groups.size() && before - dirtyRowBytes < wanted; i++) {
+            dirtyGroups.remove(groups.get(i));
+            if (groups.get(i).dirtyBytes > 0) {
+                rows.put(groups.get(i).id, flush(number, groups.get(i)));
+            }
+        }
+        return rows;
+    }
+
+    private List<Row> flush(long number, Group group) {
+        List<Block> ofGroup = group.dirty;
+        group.dirty = new ArrayList<>(0);
+        ofGroup.sort((a, b) -> RowKeys.compare(a.lo, b.lo));
+        List<Row> rows = new ArrayList<>(ofGroup.size());
+        for (Block block : ofGroup) {
+            block.flush(number, rows);
             recharge(block);
         }
-        for (Block block : sorted) {
-            if (block.liveBytes() < Block.MAX_BYTES / 8 && block.group.blocks.get(block.lo) == block) {
+        for (Block block : ofGroup) {
+            if (block.liveBytes() < Block.MAX_BYTES / 8 && !block.onTrial && block.charged > 0) { // not joined yet
                 coalesce(block);
             }
         }
@@ -159,21 +179,16 @@ final class Blocks {
 
     /** Evicts one block whose writes are acknowledged. Returns false if there is none. */
     boolean evict(long acknowledged, long maxFilterBytes) {
-        for (int left = 2 * count; left > 0; left--) {
-            Block block = ring.newer;
-            if (!block.referenced && block.dirtyBytes == 0 && block.written <= acknowledged) {
-                remove(block);
-                block.group.evictedWrite = Math.max(block.group.evictedWrite, block.written);
-                for (int i = 0; i < block.count() && block.group.filter != null; i++) {
-                    remember(block.group, block.cellHash(i), maxFilterBytes);
-                }
-                return true;
-            }
-            block.referenced = false;
-            unlink(block);
-            link(block);
+        Block block = eviction.choose(acknowledged);
+        if (block == null) {
+            return false;
         }
-        return false;
+        remove(block);
+        block.group.evictedWrite = Math.max(block.group.evictedWrite, block.written);
+        for (int i = 0; i < block.count() && block.group.filter != null; i++) {
+            remember(block.group, block.cellHash(i), maxFilterBytes);
+        }
+        return true;
     }
 
     /** Notes a cell that has rows outside the cache. A filter that is full is given up. */

@@ -21,7 +21,7 @@ public final class Cache {
     final Executor upkeep;
     private final WriteBacks writeBacks = new WriteBacks(System::nanoTime);
     private final MemoryPool.Share memory;
-    private final long writeBufferBytes;
+    private final WriteBuffer buffer;
     private final Surveyor surveyor = new Surveyor(this);
 
     // Written under the lock. Metrics may read them late.
@@ -34,10 +34,11 @@ public final class Cache {
      * @param sequence above the number of every stored list segment
      * @param upkeep runs what follows an asynchronous read
      */
-    public Cache(RowStore store, int firstGroup, int groups, long sequence, MemoryPool pool, long writeBufferBytes, Executor upkeep) {
+    public Cache(RowStore store, int firstGroup, int groups, long sequence, MemoryPool pool, WriteBuffer buffer,
+            Executor upkeep) {
         this.store = store;
         this.upkeep = upkeep;
-        this.writeBufferBytes = writeBufferBytes;
+        this.buffer = buffer;
         rows = new CachedRows(store, firstGroup, groups, sequence);
         memory = pool.join();
     }
@@ -161,8 +162,7 @@ public final class Cache {
 
     /** It ends where the cache knows the rows again. */
     private static Miss prefetch(Miss miss) {
-        byte[] known = miss.group.blocks.higherKey(miss.from);
-        Miss ahead = new Miss(miss.group, miss.from, known != null ? known : RowKeys.END, PREFETCH_ROWS);
+        Miss ahead = new Miss(miss.group, miss.from, miss.group.blocks.nextStart(miss.from), PREFETCH_ROWS);
         ahead.ahead = true;
         miss.group.prefetching = true;
         return ahead;
@@ -188,7 +188,11 @@ public final class Cache {
         if (miss.group.evictedWrite > miss.acknowledged) {
             return false;
         }
-        rows.blocks.cover(miss.group, miss.from, page.next() != null ? page.next() : miss.end, page.rows());
+        if (miss.end != null || !store.isNear(miss.group.id, miss.from, null)) {
+            rows.blocks.cover(miss.group, miss.from, page.next() != null ? page.next() : miss.end, page.rows());
+        } else if (miss.group.covering(miss.from) == null) {
+            rows.blocks.addKey(miss.group, miss.from, page.rows(), true);
+        }
         return true;
     }
 
@@ -217,17 +221,21 @@ public final class Cache {
     void makeRoom() {
         Blocks blocks = rows.blocks;
         long limit = memory.limit();
-        long buffer = Math.min(Math.min(writeBufferBytes, limit / 8), writeBacks.budget());
+        long least = buffer.least(limit, writeBacks.budget());
         // Dirty blocks cannot be evicted, so a cache that is nearly full starts writing them early.
-        if (blocks.dirtyRowBytes > buffer || blocks.dirtyBlockBytes > limit / 4 && needed() > limit - limit / 8) {
-            writeBacks.awaitBeyond(Math.max(0, writeBacks.nextNumber() - 2)); // one at a time
-            flush();
+        while (blocks.dirtyRowBytes > least && blocks.dirtyRowBytes > buffer.now(limit, writeBacks.budget())
+                || blocks.dirtyBlockBytes > limit / 2 && needed() > limit - limit / 8) {
+            // One write-back waits behind the one that the store is working on.
+            while (writeBacks.bytes() > least / 3 && writeBacks.awaitBeyond(acknowledged())) {
+                writeBacks.check();
+            }
+            flush(Math.max(1, least / WriteBacks.PORTIONS));
         }
         while (needed() > limit) {
             outgrown();
             long acknowledged = acknowledged();
             if (!blocks.evict(acknowledged, maxFilterBytes())) {
-                flush();
+                flush(Long.MAX_VALUE);
                 if (!writeBacks.awaitBeyond(acknowledged)) {
                     return; // only filters are left
                 }
@@ -240,10 +248,11 @@ public final class Cache {
         return store.outgrown(pageBytes(COPY_PAGE_BYTES));
     }
 
-    private void flush() {
-        long size = rows.blocks.dirtyRowBytes;
-        if (size > 0) {
-            Map<Integer, List<Row>> dirty = rows.blocks.flush(writeBacks.nextNumber());
+    private void flush(long wanted) {
+        long before = rows.blocks.dirtyRowBytes;
+        if (before > 0) {
+            Map<Integer, List<Row>> dirty = rows.blocks.flush(writeBacks.nextNumber(), wanted);
+            long size = before - rows.blocks.dirtyRowBytes;
             int count = dirty.values().stream().mapToInt(List::size).sum();
             rowsWritten += count;
             bytesWritten += size - (long) count * Block.FLIGHT_OVERHEAD;
@@ -257,7 +266,8 @@ public final class Cache {
      */
     public synchronized <T> T flushAnd(LongFunction<T> cut) {
         writeBacks.check();
-        flush();
+        flush(Long.MAX_VALUE);
+        buffer.checkpoint();
         return cut.apply(rows.sequence);
     }
 

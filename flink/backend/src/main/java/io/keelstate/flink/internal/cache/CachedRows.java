@@ -12,11 +12,13 @@ final class CachedRows {
 
     final Blocks blocks = new Blocks();
     final Group[] groups;
+    private final RowStore store;
     private final int firstGroup;
     /** Above the number of every list segment. */
     long sequence;
 
     CachedRows(RowStore store, int firstGroup, int groupCount, long sequence) {
+        this.store = store;
         this.firstGroup = firstGroup;
         this.sequence = sequence;
         groups = new Group[groupCount];
@@ -81,7 +83,7 @@ final class CachedRows {
         Block block = inCell(group, key);
         boolean blind = block == null;
         if (blind) {
-            block = blocks.add(new Block(group, key, RowKeys.after(key)));
+            block = blocks.addKey(group, key, List.of(), store.isNear(group.id, key, null));
         }
         blocks.put(block, block.find(key), key, value, blind);
     }

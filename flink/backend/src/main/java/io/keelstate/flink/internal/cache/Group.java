@@ -1,12 +1,14 @@
 package io.keelstate.flink.internal.cache;
 
-import java.util.Map;
-import java.util.TreeMap;
+import java.util.ArrayList;
+import java.util.List;
 
 /** What the cache knows of one Flink key group. */
 final class Group {
     final int id;
-    final TreeMap<byte[], Block> blocks = new TreeMap<>(RowKeys::compare);
+    final BlockIndex blocks = new BlockIndex();
+    List<Block> dirty = new ArrayList<>(0);
+    long dirtyBytes;
     /** The newest write-back among the evicted blocks. */
     long evictedWrite;
 
@@ -32,19 +34,24 @@ final class Group {
     Block covering(byte[] key) {
         Block block = recent;
         if (block == null || RowKeys.compare(key, block.lo) < 0 || RowKeys.compare(key, block.hi) >= 0) {
-            Map.Entry<byte[], Block> floor = blocks.floorEntry(key);
-            if (floor == null || RowKeys.compare(key, floor.getValue().hi) >= 0) {
+            block = blocks.floor(key);
+            if (block == null || RowKeys.compare(key, block.hi) >= 0) {
                 return null;
             }
-            block = floor.getValue();
+            block.uses += block.uses < Byte.MAX_VALUE ? 1 : 0;
             recent = block;
         }
         return block;
     }
 
+    void add(Block block) {
+        blocks.add(block);
+        recent = block;
+    }
+
     void remove(Block block) {
-        blocks.remove(block.lo);
-        recent = null;
+        blocks.remove(block);
+        recent = recent == block ? null : recent;
     }
 
     /** Whether all rows of the cell, if it has any, are in the cache. */

@@ -9,14 +9,17 @@ import java.util.function.LongSupplier;
  * held. The first failure is final: the store then lacks writes that the cache has forgotten.
  */
 final class WriteBacks {
-    /** How long a write-back should take at most. A checkpoint waits for about two. */
-    private static final long TARGET_NANOS = 5_000_000_000L;
+    /** A full write buffer is sent in so many write-backs. */
+    static final int PORTIONS = 4;
+    /** How long sending a full write buffer should take at most. */
+    static final long TARGET_NANOS = 5_000_000_000L;
     private static final long FIRST_BUDGET = 1 << 20;
     private static final long LEAST_BUDGET = 4 << 10;
 
     private final LongSupplier nanos;
     private final TreeSet<Long> open = new TreeSet<>();
     private long newest;
+    private long acknowledgedAt;
     private volatile long acknowledged;
     private volatile long bytes;
     private volatile Throwable failure;
@@ -50,15 +53,20 @@ final class WriteBacks {
             if (error != null) {
                 fail(error);
             } else {
-                acknowledge(number, size, nanos.getAsLong() - begun);
+                acknowledge(number, size, begun);
             }
         });
     }
 
-    private synchronized void acknowledge(long number, long size, long took) {
+    private synchronized void acknowledge(long number, long size, long begun) {
+        long now = nanos.getAsLong();
+        // It has waited behind the one before, unless it has overtaken that.
+        boolean queued = number == open.first() && acknowledged > 0 && acknowledgedAt - begun > 0;
+        long took = now - (queued ? acknowledgedAt : begun);
+        acknowledgedAt = now;
         long possible = (long) ((double) size * TARGET_NANOS / Math.max(took, 1));
-        budget = took > TARGET_NANOS ? Math.max(LEAST_BUDGET, Math.min(budget, possible))
-                : Math.max(budget, Math.min(2 * size, possible));
+        budget = took > TARGET_NANOS / PORTIONS && possible < budget ? Math.max(LEAST_BUDGET, possible)
+                : Math.max(budget, Math.min(2 * Math.min(budget, PORTIONS * size), possible));
         open.remove(number);
         acknowledged = open.isEmpty() ? newest : open.first() - 1;
         bytes -= size;

@@ -46,7 +46,7 @@ final class RocksDisk implements Disk {
         memory.disks.incrementAndGet();
         owned.push(memory.disks::decrementAndGet);
         try {
-            reads = own(new ReadOptions());
+            reads = own(new ReadOptions().setFillCache(false));
             writes = own(new WriteOptions().setDisableWAL(true));
             Options options = own(RocksOptions.of(limit, memory, own(new BloomFilter(10))));
             db = own(RocksDB.open(options, scratch.dir.toString()));

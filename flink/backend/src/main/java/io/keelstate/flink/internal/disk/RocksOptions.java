@@ -47,7 +47,6 @@ final class RocksOptions {
         options.setProperty("level_compaction_dynamic_level_bytes", "true");
         options.setProperty("compression", "kNoCompression");
         options.setProperty("bottommost_compression", "kLZ4Compression");
-        for (String o : System.getProperty("tune", "").split(",")) { if (!o.isEmpty()) { options.setProperty(o.split(":")[0], o.split(":")[1]); } }
         return options;
     }
 
@@ -56,6 +55,7 @@ final class RocksOptions {
         return new BlockBasedTableConfig().setBlockCache(memory.cache).setFilterPolicy(filter)
                 .setCacheIndexAndFilterBlocks(true).setCacheIndexAndFilterBlocksWithHighPriority(true)
                 .setIndexType(IndexType.kTwoLevelIndexSearch).setPartitionFilters(true)
+                .setPinL0FilterAndIndexBlocksInCache(true)
                 .setPinTopLevelIndexAndFilter(true).setFormatVersion(5).setChecksumType(ChecksumType.kxxHash64);
     }
 }

@@ -45,7 +45,9 @@ class CacheModelTest {
             lists.clear();
             store = new MemoryStore();
             store.holdReads = true;
-            cache = new Cache(store, 0, GROUPS, 0, new MemoryPool(limit), 32 << 10, upkeep::add);
+            store.near = seed % 3 == 2;
+            cache = new Cache(store, 0, GROUPS, 0, new MemoryPool(limit),
+                    WriteBuffer.fixed(32 << 10), upkeep::add);
             int keys = 4 << 2 * (seed % 4);
             for (int step = 0; step < 6000; step++) {
                 step(random.nextInt(keys), step);
@@ -163,7 +165,8 @@ class CacheModelTest {
 
     private void restore() {
         drain();
-        cache = new Cache(store, 0, GROUPS, cache.flushAnd(sequence -> sequence), new MemoryPool(limit), 32 << 10, upkeep::add);
+        cache = new Cache(store, 0, GROUPS, cache.flushAnd(sequence -> sequence), new MemoryPool(limit),
+                WriteBuffer.fixed(32 << 10), upkeep::add);
         if (random.nextBoolean()) {
             cache.warmUp();
         }

@@ -20,7 +20,8 @@ class CacheTest {
     private final Queue<Runnable> upkeep = new ArrayDeque<>();
 
     private Cache cache(long bytes) {
-        return new Cache(store, 0, 1, 0, new MemoryPool(bytes), 1 << 20, upkeep::add);
+        return new Cache(store, 0, 1, 0, new MemoryPool(bytes),
+                WriteBuffer.fixed(1 << 20), upkeep::add);
     }
 
     /** Scattered, so that new keys fall between old ones. */
@@ -192,8 +193,8 @@ class CacheTest {
     @Test
     void theCachesOfASlotShareItsMemoryByNeed() {
         MemoryPool pool = new MemoryPool(1 << 20);
-        Cache small = new Cache(new MemoryStore(), 0, 1, 0, pool, 1 << 20, upkeep::add);
-        Cache large = new Cache(store, 0, 1, 0, pool, 1 << 20, upkeep::add);
+        Cache small = new Cache(new MemoryStore(), 0, 1, 0, pool, WriteBuffer.fixed(1 << 20), upkeep::add);
+        Cache large = new Cache(store, 0, 1, 0, pool, WriteBuffer.fixed(1 << 20), upkeep::add);
         for (int round = 0; round < 10; round++) {
             addNewKeys(large, round * 2000, (round + 1) * 2000);
             large.rebalance();

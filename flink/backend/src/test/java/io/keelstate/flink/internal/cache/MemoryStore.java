@@ -17,6 +17,8 @@ public final class MemoryStore implements RowStore {
     private final Map<Integer, NavigableMap<byte[], byte[]>> groups = new HashMap<>();
     final List<Runnable> heldReads = new ArrayList<>();
     final Queue<Runnable> heldWrites = new ArrayDeque<>();
+    /** It poses as a disk tier that has every row. */
+    boolean near;
     boolean holdReads;
     boolean holdWrites;
     int reads;
@@ -32,6 +34,16 @@ public final class MemoryStore implements RowStore {
     @Override
     public boolean isUnused(int group) {
         return rows(group).isEmpty();
+    }
+
+    @Override
+    public boolean keepsCopy() {
+        return near;
+    }
+
+    @Override
+    public boolean isNear(int group, byte[] from, byte[] end) {
+        return near;
     }
 
     private <T> CompletableFuture<T> answer(T value) {

@@ -33,7 +33,8 @@ class ReadAheadTest {
             Collections.shuffle(keys, new Random(1));
         }
         store.holdReads = true;
-        Cache cache = new Cache(store, 0, GROUPS, 0, new MemoryPool(256 << 20), 1 << 20, upkeep::add);
+        Cache cache = new Cache(store, 0, GROUPS, 0, new MemoryPool(256 << 20),
+                WriteBuffer.fixed(1 << 20), upkeep::add);
         if (warmUp) {
             cache.warmUp();
         }
