@@ -1,6 +1,10 @@
 package keel
 
-import "time"
+import (
+	"time"
+
+	"github.com/keelstate/keelstate/internal/net/distance"
+)
 
 // A message costs both sides about the same for one request as for dozens, and a request that
 // reaches a node during a round waits there for the next one anyway. So while a pipe is busy,
@@ -24,6 +28,37 @@ type linger struct {
 	sentAt time.Time
 	after  uint64
 	open   int
+}
+
+// answerTimes times one request of a pipe at a time. It is a value under the pipe's lock.
+type answerTimes struct {
+	tag    uint64 // 0 while none is timed
+	sentAt time.Time
+	usual  time.Duration // a moving average
+	away   distance.Meter
+}
+
+func (a *answerTimes) sent(tag uint64) {
+	if a.tag == 0 {
+		a.tag, a.sentAt = tag, time.Now()
+	}
+}
+
+func (a *answerTimes) answered(tag uint64) {
+	if tag == a.tag {
+		took := time.Since(a.sentAt)
+		a.tag, a.usual = 0, a.usual+(took-a.usual)/8
+		a.away.Observe(took)
+	}
+}
+
+// patience is how long requests gather. If no answer can come within maxLinger, the time goes to the
+// network, and a far node does not wait for the end of a round either.
+func (a *answerTimes) patience() time.Duration {
+	if roundTrip := a.away.RoundTrip(); roundTrip > maxLinger {
+		return min(maxLinger, distance.Gap(roundTrip, a.usual)/4)
+	}
+	return maxLinger
 }
 
 func (l *linger) worthSending(queued, unanswered int) bool {
@@ -50,7 +85,7 @@ func (p *pipe[Q, A]) wakeLocked() {
 
 func (p *pipe[Q, A]) lingerLocked() {
 	l := &p.mu.linger
-	wait := maxLinger - time.Since(l.sentAt)
+	wait := p.mu.times.patience() - time.Since(l.sentAt)
 	if wait <= 0 || p.worthSendingLocked() {
 		return
 	}
@@ -73,6 +108,7 @@ func (p *pipe[Q, A]) settleLocked(tag uint64) *exchange[Q, A] {
 	if x != nil {
 		delete(p.mu.pending, tag)
 		p.mu.linger.answered(tag)
+		p.mu.times.answered(tag)
 	}
 	return x
 }

@@ -48,6 +48,7 @@ type pipe[Q, A any] struct {
 		pending map[uint64]*exchange[Q, A] // sent, by tag
 		lastTag uint64
 		linger  linger
+		times   answerTimes
 		err     error // set once; the pipe takes nothing more
 	}
 }
@@ -149,6 +150,7 @@ func (p *pipe[Q, A]) take() []Q {
 		x.sentAs = p.mu.lastTag
 		p.setTag(x.req, x.sentAs)
 		p.mu.pending[x.sentAs] = x
+		p.mu.times.sent(x.sentAs)
 		out = append(out, x.req)
 	}
 	rest := copy(p.mu.queue, p.mu.queue[n:])

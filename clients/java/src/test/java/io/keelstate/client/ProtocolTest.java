@@ -101,6 +101,26 @@ class ProtocolTest {
     }
 
     @Test
+    void readsOfAFarNodeDoNotWaitForEarlierAnswers() throws InterruptedException {
+        node.knowsBranches = true;
+        Contents mark = client.keyspace("any", Codecs.INT32).declareBranched("branched").join().partition(LOW, null)
+                .mark("m");
+        CompletableFuture<Page> first = mark.page(null, null, 1, 1, false);
+        Support.await("the first read", () -> node.unansweredReads() == 1);
+        long arrived = System.nanoTime();
+        Support.await("a round trip", () -> System.nanoTime() - arrived > 20_000_000);
+        node.answerRead(at(1, 1));
+        first.join();
+
+        for (int i = 1; i <= 5; i++) {
+            int sent = i;
+            CompletableFuture<Page> page = mark.page(null, null, 1, 1, false);
+            Support.await("read " + i, () -> node.unansweredReads() >= sent || page.isDone());
+        }
+        assertEquals(5, node.unansweredReads());
+    }
+
+    @Test
     void afterAMergeWritesInDoubtGoOneByOne() throws InterruptedException {
         List<CompletableFuture<Void>> writes = List.of(list.add(HIGH, 0), list.add(LOW, 0), list.add(HIGH, 0));
         expect(2, 1, 0, 1);

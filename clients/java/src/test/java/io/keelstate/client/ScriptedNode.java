@@ -75,6 +75,10 @@ final class ScriptedNode implements ClusterGrpc.AsyncService, StateGrpc.AsyncSer
         answer(WriteResult.newBuilder().setTag(request.getTag()).setToken(token));
     }
 
+    int unansweredReads() {
+        return reads.size();
+    }
+
     /** Answers the next read with empty pages, and returns it. */
     ReadRequest answerRead(Common.Token token) throws InterruptedException {
         ReadRequest request = reads.take();

@@ -12,6 +12,8 @@ import keelstate.v1.StateOuterClass.ReadResult;
 /** Carries queries to one shard. Few requests are in flight, so the queries that come meanwhile share the next one. */
 final class ReadLane {
     private static final int IN_FLIGHT = 2;
+    /** Where the time goes to the network, requests overlap instead. */
+    private static final int IN_FLIGHT_FAR = 16;
     private static final int QUERIES = 1000;
     /** A node shrinks the pages of a request that may answer more. */
     private static final int ANSWER_BYTES = 8 << 20;
@@ -22,7 +24,9 @@ final class ReadLane {
     private final Pacer pacer;
     private final ArrayDeque<Read> waiting = new ArrayDeque<>();
     private final List<Request> flying = new ArrayList<>();
+    private final Distance distance = new Distance();
     private boolean scheduled;
+    private boolean overlapScheduled;
 
     private static final class Request {
         final List<Read> reads = new ArrayList<>();
@@ -43,6 +47,22 @@ final class ReadLane {
             scheduled = true;
             network.loop.execute(this::flush); // behind the reads that are already on their way to the loop
         }
+        overlapSoon();
+    }
+
+    private void overlapSoon() {
+        if (scheduled || overlapScheduled || waiting.isEmpty() || flying.isEmpty() || flying.size() >= IN_FLIGHT_FAR
+                || distance.gap() == 0) {
+            return;
+        }
+        overlapScheduled = true;
+        network.loop.after(flying.get(flying.size() - 1).started + distance.gap() - Loop.now(), () -> {
+            overlapScheduled = false;
+            if (!scheduled && !waiting.isEmpty()) {
+                send();
+                overlapSoon();
+            }
+        });
     }
 
     void tick(long now) {
@@ -83,6 +103,7 @@ final class ReadLane {
         while (!scheduled && !waiting.isEmpty() && flying.size() < IN_FLIGHT) {
             send();
         }
+        overlapSoon();
     }
 
     private void send() {
@@ -129,6 +150,7 @@ final class ReadLane {
             failed(request, Failure.of("internal", request.route.address() + " answered another number of queries"), false);
         } else {
             pacer.answered(request.route);
+            distance.answered(Loop.now() - request.started, Loop.now());
             network.saw(result.getToken());
             for (int i = 0; i < request.reads.size(); i++) {
                 deliver(request, request.reads.get(i), result.getAnswers(i));
