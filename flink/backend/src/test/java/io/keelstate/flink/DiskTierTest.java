@@ -7,9 +7,11 @@ import io.keelstate.flink.internal.disk.Status;
 import java.io.ByteArrayOutputStream;
 import java.io.IOException;
 import java.io.PrintStream;
-import java.io.RandomAccessFile;
+import java.nio.ByteBuffer;
+import java.nio.channels.FileChannel;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.nio.file.StandardOpenOption;
 import java.util.Arrays;
 import java.util.List;
 import java.util.Random;
@@ -178,10 +180,10 @@ class DiskTierTest {
     private void damageTables() throws IOException {
         try (Stream<Path> files = Files.walk(dir)) {
             for (Path table : files.filter(file -> file.toString().endsWith(".sst")).toList()) {
-                try (RandomAccessFile file = new RandomAccessFile(table.toFile(), "rw")) {
-                    for (long at = 100; at < file.length() / 2; at += 3000) {
-                        file.seek(at);
-                        file.writeLong(random.nextLong());
+                // It must not create a file that the tier has just deleted.
+                try (FileChannel file = FileChannel.open(table, StandardOpenOption.WRITE)) {
+                    for (long at = 100; at < file.size() / 2; at += 3000) {
+                        file.write(ByteBuffer.allocate(Long.BYTES).putLong(0, random.nextLong()), at);
                     }
                 }
             }

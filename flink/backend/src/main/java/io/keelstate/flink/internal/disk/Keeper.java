@@ -95,8 +95,8 @@ final class Keeper implements Filler.Host {
     }
 
     private void report(Unusable why) {
-        status = why.status;
         parts.warnings().accept(why);
+        status = why.status;
     }
 
     /** Every write-back that {@link #write} has not got must be in the cluster by now. */
