@@ -114,7 +114,7 @@ final class SlotDisks implements Disk.Opener {
                 ? "The file system of " + directory() + " has too little room for the state. Free some, or change "
                         + DIRECTORIES + "."
                 : "The state does not fit " + KeelstateOptions.DISK_SIZE.key() + ", which is "
-                        + new MemorySize(size) + " for each slot. Raise it to twice the slot's state.", null);
+                        + new MemorySize(size) + " for each slot. Raise it to three times its state.", null);
     }
 
     @Override
