@@ -256,3 +256,31 @@ func BenchmarkJobList(b *testing.B) {
 		})
 	}
 }
+
+// The cluster moves leaders by itself, above all after a restore, when the runbook uses these commands.
+func TestListsAndDropsWaitForALeaderThatChanges(t *testing.T) {
+	cl := cluster.New(t, cluster.Options{Shards: 3})
+	a := jobsAt{t, cl.Endpoints()[0]}
+	a.says(exitDone, "", "quota set flink --stored-bytes 1GiB")
+	const jobs = 8
+	for n := 1; n <= jobs; n++ {
+		startFlinkJob(t, cl.Client(), fmt.Sprint("old", n), n, uint64(n)).point(1).stop()
+	}
+	for n := 1; n <= jobs; n++ {
+		moved := make(chan struct{})
+		go func() {
+			defer close(moved)
+			keelctl(a.endpoint, "shard", "transfer", "1", "--to", fmt.Sprint("n", 1+n%3))
+		}()
+		for done := false; !done; {
+			select {
+			case <-moved:
+				done = true
+			default:
+				a.says(exitDone, "", []string{"job list", "quota list"}[n%2])
+			}
+		}
+		a.says(exitDone, "", fmt.Sprint("job drop --yes old", n))
+	}
+	a.prints("job list", "name")
+}

@@ -17,7 +17,7 @@ func (m *Manager) Drop(ctx context.Context, key Key, dryRun bool) (*Job, error) 
 	if err != nil {
 		return nil, err
 	}
-	l := m.survey(ctx, v, request{Census: true})
+	l := m.surveyLeaders(ctx, v)
 	if l.Partial {
 		return nil, &base.Error{Cause: base.ErrNotReady, Ordinal: -1, RetryAfter: time.Second,
 			Hint: "the leader of a shard did not answer, so the job may still run; see keelctl cluster status"}

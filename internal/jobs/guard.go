@@ -29,7 +29,7 @@ func (m *Manager) GuardRollback(ctx context.Context, checkpoint uint64, own []st
 		func(d *meta.Declaration) bool { return slices.Contains(own, d.Keyspace) })) {
 		return nil
 	}
-	l := m.survey(ctx, v, request{Census: true})
+	l := m.surveyLeaders(ctx, v)
 	var harmed []string
 	for _, j := range l.Jobs {
 		if !slices.Contains(own, j.Keyspace) && (j.Running || j.ProgressMs >= c.CreatedMs) {

@@ -103,7 +103,7 @@ func (m *Manager) List(ctx context.Context) (*Listing, error) {
 	if !hasJobs(v.States()) {
 		return &Listing{}, nil
 	}
-	l, rates := m.survey(ctx, v, request{Census: true}), map[Key]*float64{}
+	l, rates := m.surveyLeaders(ctx, v), map[Key]*float64{}
 	for _, j := range m.Recent(ctx).Jobs {
 		rates[j.Key] = j.RowsPerSecond
 	}

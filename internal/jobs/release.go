@@ -12,6 +12,7 @@ import (
 	"github.com/keelstate/keelstate/engine/state"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/jobs/flinkfmt"
+	"github.com/keelstate/keelstate/internal/net/leaders"
 	"github.com/keelstate/keelstate/internal/state/branch"
 	"github.com/keelstate/keelstate/raftfsm"
 )
@@ -106,7 +107,10 @@ func (r *removal) addMark(j *Job, id string) { r.marks.add(r.view.State(j.Keyspa
 func (m *Manager) remove(ctx context.Context, r *removal) error {
 	for _, step := range []*release{&r.records, &r.marks} {
 		for _, some := range step.split() {
-			if _, whole := m.askAll(ctx, r.view, request{Release: some}); !whole {
+			if !leaders.Ask(ctx, func() bool {
+				_, whole := m.askAll(ctx, r.view, request{Release: some})
+				return whole
+			}) {
 				return &base.Error{Cause: base.ErrUnavailable, Ordinal: -1, RetryAfter: time.Second,
 					Hint: "a shard has not confirmed the release of the marks; see keelctl cluster status, and repeat " +
 						"it"}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/net/leaders"
 )
 
 // request and answer are node call 34 (docs/formats/node-calls.md). A request asks for one thing.
@@ -115,6 +116,15 @@ func (m *Manager) askAll(ctx context.Context, v *meta.View, q request) (shards [
 		}
 	}
 	return shards, false
+}
+
+// surveyLeaders is for a caller who waits, and should not fail because a leader changes just now.
+func (m *Manager) surveyLeaders(ctx context.Context, v *meta.View) (l *Listing) {
+	leaders.Ask(ctx, func() bool {
+		l = m.survey(ctx, v, request{Census: true})
+		return !l.Partial
+	})
+	return l
 }
 
 // survey lists the jobs as they are now.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/keelstate/keelstate/broadcast"
 	"github.com/keelstate/keelstate/broadcast/meta"
+	"github.com/keelstate/keelstate/internal/net/leaders"
 	"github.com/keelstate/keelstate/internal/state/nonkeyed"
 )
 
@@ -46,7 +47,12 @@ func (m *Manager) List(ctx context.Context, keyspace string) ([]Status, error) {
 	if len(quotas) == 0 {
 		return nil, nil
 	}
-	all, partial := m.survey(ctx, v, request{keyspace})
+	var all report
+	var partial bool
+	leaders.Ask(ctx, func() bool {
+		all, partial = m.survey(ctx, v, request{keyspace})
+		return !partial
+	})
 	list := make([]Status, len(quotas))
 	for i, q := range quotas {
 		rate := all.Rates[q.Keyspace]
