@@ -33,6 +33,16 @@ type Batch struct {
 
 const opHeader = 1 + 4 + 4 + 4
 
+// BatchOf is the reverse of Bytes. The batch shares the buffer.
+func BatchOf(packed []byte) (Batch, error) {
+	b := Batch{buf: packed}
+	err := b.Each(func(OpKind, FamilyID, []byte, []byte) error {
+		b.count++
+		return nil
+	})
+	return b, err
+}
+
 func (b *Batch) add(kind OpKind, f FamilyID, key, value []byte) {
 	b.buf = append(b.buf, byte(kind))
 	b.buf = binary.LittleEndian.AppendUint32(b.buf, uint32(f))

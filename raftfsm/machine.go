@@ -18,8 +18,10 @@ type Options struct {
 	// entry that reaches one of them. Default 4 MiB and 20,000 operations.
 	MaxBatchBytes int
 	MaxBatchOps   int
-	// MaxTailBytes bounds the writes that a Tail holds. Default 128 MiB.
+	// MaxTailBytes bounds the writes that a Tail holds in memory. Default 128 MiB.
 	MaxTailBytes int
+	// TailDir is where a Tail keeps the other writes. Without it, a full Tail fails.
+	TailDir string
 	// HashMarks is how many of the newest hash marks keep their view. Default 4.
 	HashMarks int
 	// OnBarrier is called on the apply goroutine when a barrier was passed, while

@@ -102,6 +102,7 @@ func TestSplitAndMergeKeepEveryState(t *testing.T) {
 		const keys = 24
 		rnd := rand.New(rand.NewPCG(1, 2))
 		whole, right := newReplica(t, raftfsm.Options{}), left
+		left.opts.TailDir, left.opts.MaxTailBytes = t.TempDir(), 2000 // a few writes
 		owner := func(key string) *replica {
 			if left.m.Header().Range.Contains(groupOf(key)) {
 				return left

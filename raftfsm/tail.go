@@ -13,11 +13,16 @@ import (
 type Tail struct {
 	machine *Machine
 
-	mu      sync.Mutex
-	batches []tailBatch
-	bytes   int
-	broken  error
+	// next belongs to the apply goroutine.
+	next tailBatch
+
+	mu     sync.Mutex
+	queue  tailQueue
+	broken error
 }
+
+// tailSpillBytes is the most that a Tail with a directory keeps in memory. Apply waits while it is written.
+const tailSpillBytes = 8 << 20
 
 type tailBatch struct {
 	index uint64 // applied with it
@@ -32,7 +37,7 @@ func (m *Machine) Follow() *Tail {
 	return t
 }
 
-// TailBytes is what the machine's Tail holds.
+// TailBytes is what the machine's Tail holds in memory.
 func (m *Machine) TailBytes() int64 {
 	t := m.tail.Load()
 	if t == nil {
@@ -40,10 +45,7 @@ func (m *Machine) TailBytes() int64 {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.broken != nil {
-		return 0
-	}
-	return int64(t.bytes)
+	return int64(len(t.queue.memory))
 }
 
 // Close stops collecting.
@@ -63,13 +65,16 @@ func (t *Tail) fail(why string) {
 
 func (t *Tail) failLocked(why string) {
 	if t.broken == nil {
-		t.broken, t.batches = fmt.Errorf("the copy no longer follows the shard: %s: %w", why, base.ErrNotReady), nil
+		t.broken = fmt.Errorf("the copy no longer follows the shard: %s: %w", why, base.ErrNotReady)
+		t.queue.discard()
 	}
 }
 
 // add is called after b was written and before its header is published.
 func (t *Tail) add(index uint64, decls declarations, b *engine.Batch) {
-	next := tailBatch{index: index, decls: decls}
+	next := &t.next
+	next.index, next.decls = index, decls
+	next.data.Reset()
 	err := b.Each(func(kind engine.OpKind, f engine.FamilyID, key, value []byte) error {
 		switch {
 		case decls[f] == nil: // metadata, or dropped later in this batch
@@ -86,14 +91,25 @@ func (t *Tail) add(index uint64, decls declarations, b *engine.Batch) {
 	})
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	switch t.bytes += len(next.data.Bytes()); {
+	if err == nil && t.broken == nil && next.data.Len() > 0 {
+		t.queue.push(next)
+	}
+	switch o := &t.machine.opts; {
 	case err != nil:
 		t.failLocked(err.Error())
-	case t.bytes > t.machine.opts.MaxTailBytes:
-		t.failLocked(fmt.Sprintf("more than %d MiB were written meanwhile; merge at a quieter time, or raise --memory", t.machine.opts.MaxTailBytes>>20))
-	case t.broken == nil && next.data.Len() > 0:
-		t.batches = append(t.batches, next)
+	case o.TailDir == "" && len(t.queue.memory) > o.MaxTailBytes:
+		t.failLocked(fmt.Sprintf("more than %d MiB were written meanwhile", o.MaxTailBytes>>20))
+	case o.TailDir != "" && len(t.queue.memory) > min(o.MaxTailBytes, tailSpillBytes):
+		if err := t.queue.spill(o.TailDir); err != nil {
+			t.failLocked(fmt.Sprintf("the writes meanwhile could not be kept on the disk: %v", err))
+		}
 	}
+}
+
+func (t *Tail) err() error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.broken
 }
 
 // drain writes the batches after an index to store and returns their size. A nil Tail is
@@ -103,19 +119,24 @@ func (t *Tail) drain(store engine.Store, after uint64) (int, error) {
 		return 0, nil
 	}
 	t.mu.Lock()
-	batches, size, err := t.batches, t.bytes, t.broken
-	t.batches, t.bytes = nil, 0
+	queue, err := t.queue, t.broken
+	t.queue = tailQueue{}
 	t.mu.Unlock()
-	families := store.Families()
-	for i := 0; i < len(batches) && err == nil; i++ {
-		if b := &batches[i]; b.index > after {
-			err = b.write(store, families)
-		}
+	defer queue.discard()
+	if err != nil {
+		return 0, err
 	}
+	families := store.Families()
+	err = queue.each(func(b *tailBatch) error {
+		if err := t.err(); err != nil || b.index <= after {
+			return err
+		}
+		return b.write(store, families)
+	})
 	if err != nil {
 		t.fail(err.Error())
 	}
-	return size, err
+	return int(queue.size()), err
 }
 
 func (b *tailBatch) write(store engine.Store, families map[engine.FamilyID]engine.FamilyOptions) error {

@@ -72,8 +72,12 @@ func NewMerger(stores Stores, left, right *raftfsm.Machine) *Merger {
 func (m *Merger) Run(ctx context.Context) {
 	defer close(m.ended)
 	leftTail, rightTail := m.left.Follow(), m.right.Follow()
-	defer leftTail.Close()
-	defer rightTail.Close()
+	closeTails := func() {
+		leftTail.Close()
+		rightTail.Close()
+	}
+	defer closeTails()
+	defer context.AfterFunc(ctx, closeTails)() // which ends a long catch-up
 	m.merged, m.err = m.stores.unite(m.left, func(dir string) error { return Checkpoint(m.right, dir) }, func(left, right Store) (*raftfsm.Union, error) {
 		u, err := raftfsm.Unite(ctx, raftfsm.Half{Copy: left.Store, Tail: leftTail}, raftfsm.Half{Copy: right.Store, Tail: rightTail})
 		if err == nil {

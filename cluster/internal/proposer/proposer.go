@@ -78,6 +78,7 @@ type Proposer struct {
 		queue  []Write
 		bytes  int
 		pace   pace
+		brake  brake
 		closed bool
 		// wakeAt is how long the queue must be for the batcher to be woken.
 		wakeAt int
@@ -133,6 +134,7 @@ func (p *Proposer) take() []Write {
 	for !p.mu.closed && !p.mu.pace.ready(len(p.mu.queue), p.mu.bytes) {
 		p.waitLocked()
 	}
+	p.brakeLocked()
 	if w := p.waves.ahead(); w != nil && !p.mu.closed && p.mu.bytes < worthwhileBytes {
 		p.mu.Unlock()
 		w.wait()
@@ -162,6 +164,7 @@ func (p *Proposer) take() []Write {
 	p.mu.queue = p.mu.queue[:rest]
 	p.mu.bytes -= bytes
 	p.mu.pace.depart(n)
+	p.mu.brake.depart(bytes)
 	return taken
 }
 
@@ -173,14 +176,17 @@ func (p *Proposer) waitLocked() {
 	case len(p.mu.queue) == 0:
 		p.mu.wakeAt = 1
 	default:
-		timer := time.AfterFunc(p.mu.pace.untilDue(), func() {
-			p.mu.Lock()
-			defer p.mu.Unlock()
-			p.mu.wake.Broadcast()
-		})
-		defer timer.Stop()
+		defer p.wakeAfter(p.mu.pace.untilDue()).Stop()
 	}
 	p.mu.wake.Wait()
+}
+
+func (p *Proposer) wakeAfter(wait time.Duration) *time.Timer {
+	return time.AfterFunc(wait, func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.mu.wake.Broadcast()
+	})
 }
 
 // gap is that of the pace.

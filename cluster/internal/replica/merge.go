@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"sync/atomic"
 
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster/internal/handover"
@@ -42,14 +43,21 @@ func (r *Replica) endMerging(m *merging) {
 	}
 }
 
+// slowWriters follows a request until the next one is overdue.
+func (r *Replica) slowWriters(q rescale.Request) {
+	election := r.node.opts.ElectionTimeout
+	r.writes.Slow(q.Halvings, q.Timeout(election)+rescale.Timeout(election))
+}
+
 // unite starts to build the merged store, and reports whether it is ready.
-func (r *Replica) unite(ctx context.Context, operation uint64, spec meta.RescaleSpec) (bool, error) {
+func (r *Replica) unite(ctx context.Context, operation uint64, spec meta.RescaleSpec) (rescale.Reply, error) {
+	building := rescale.Reply{Working: true}
 	right, err := r.host.Sibling(spec.Right)
 	if err != nil {
-		return false, err
+		return building, err
 	}
 	if err := r.mayUnite(operation, right); err != nil {
-		return false, err
+		return building, err
 	}
 	m := r.reshaping.merging.Load()
 	if m == nil || m.operation != operation {
@@ -58,22 +66,28 @@ func (r *Replica) unite(ctx context.Context, operation uint64, spec meta.Rescale
 		m = &merging{Merger: handover.NewMerger(r.stores(), r.machine, right.machine), operation: operation, epoch: spec.Epoch, cancel: cancel}
 		if !r.reshaping.merging.CompareAndSwap(nil, m) {
 			cancel()
-			return false, nil
+			return building, nil
 		}
 		r.Spawn(func() { m.Run(running) })
 	}
 	select {
 	case <-m.Built():
 	case <-ctx.Done():
-		return false, nil
+		return building, nil
 	}
-	return r.prepare(ctx, &m.flushing, operation, func() error {
+	// The work of a freeze is rehearsed. If that fits the time of this request, the real one will fit its own.
+	var inTime atomic.Bool
+	ready, err := r.prepare(ctx, &m.flushing, operation, func() error {
+		level := r.followerIndex.Await(ctx, 0) == nil && right.followerIndex.Await(ctx, 0) == nil
 		if err := m.Flush(); err != nil {
 			r.endMerging(m)
 			return err
 		}
-		return right.Flush()
+		err := right.Flush()
+		inTime.Store(level && ctx.Err() == nil)
+		return err
 	})
+	return rescale.Reply{Working: !ready, Behind: !inTime.Load()}, err
 }
 
 // mayUnite requires that both local replicas have the ranges that the operation merges. A

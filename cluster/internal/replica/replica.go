@@ -285,7 +285,8 @@ func (r *Replica) openMachine(name string) error {
 // adoptStore opens the state machine on a store, which it closes if that fails.
 func (r *Replica) adoptStore(store engine.Store) (err error) {
 	r.machine, err = raftfsm.Open(store, raftfsm.Options{OnFatal: r.machineFailed, OnBarrier: r.backup.BarrierPassed, OnRollback: r.backup.RollBack,
-		OnSplit: r.keepForChild, OnAbsorb: r.absorb, MaxTailBytes: int(r.node.opts.Memory.Limit(memory.MergeTails) / 2)})
+		OnSplit: r.keepForChild, OnAbsorb: r.absorb, TailDir: r.dir,
+		MaxTailBytes: int(r.node.opts.Memory.Limit(memory.MergeTails) / 2)})
 	if err != nil {
 		return errors.Join(err, store.Close())
 	}

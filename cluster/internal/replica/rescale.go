@@ -40,6 +40,7 @@ func (r *Replica) leadRescale(ctx context.Context, q rescale.Request) (reply res
 	case rescale.VerbAbsorb:
 		right := keygroup.Range{Lo: keygroup.Group(s.At), Hi: keygroup.Group(q.End)}
 		_, err = r.Command(ctx, raftfsm.AppendAbsorb(nil, raftfsm.Absorb{Attempt: s.Attempt, Right: s.Right, Range: right, Epoch: s.Epoch}))
+		r.writes.Slow(0, 0)
 	default:
 		err = fmt.Errorf("the rescale request %q: %w", q.Verb, base.ErrUnsupported)
 	}
@@ -49,11 +50,12 @@ func (r *Replica) leadRescale(ctx context.Context, q rescale.Request) (reply res
 // ServeRescale does the replica's part in a step of a rescale operation.
 func (r *Replica) ServeRescale(ctx context.Context, q rescale.Request) (_ rescale.Reply, err error) {
 	ready := true
+	r.slowWriters(q)
 	switch q.Verb {
 	case rescale.VerbWarm:
 		ready, err = r.warm(ctx, q.Operation)
 	case rescale.VerbUnite:
-		ready, err = r.unite(ctx, q.Operation, q.Spec)
+		return r.unite(ctx, q.Operation, q.Spec)
 	case rescale.VerbExport:
 		err = r.export(ctx, q.Spec)
 	default:

@@ -60,6 +60,8 @@ type Request struct {
 	End int `json:"end,omitempty"`
 	// Thaws counts the earlier attempts of a merge. Each doubles the time for a freeze.
 	Thaws uint `json:"thaws,omitempty"`
+	// Halvings is how many times the shards of a merge should halve the rate of their writes for now.
+	Halvings int `json:"halvings,omitempty"`
 }
 
 // Reply is the answer to a Request.
@@ -69,6 +71,8 @@ type Reply struct {
 	From base.NodeID `json:"from"`
 	// Working says that the files for the request are being prepared in the background.
 	Working bool `json:"working,omitempty"`
+	// Behind says that the merged store is built, but that a freeze would take too long now (VerbUnite).
+	Behind bool `json:"behind,omitempty"`
 	// Index is that of the entry of VerbSplit.
 	Index uint64 `json:"index,omitempty"`
 	// ClockMs is the leader's clock (VerbConfirm).
@@ -174,6 +178,8 @@ func unfinished(replies []Reply) string {
 			return r.Err.Error()
 		case r.Err != nil:
 			return fmt.Sprintf("node %s: %v", r.From, r.Err)
+		case r.Working && r.Behind:
+			return fmt.Sprintf("node %s is catching up with the writes, which the merge slows down", r.From)
 		case r.Working:
 			return fmt.Sprintf("node %s is preparing its files", r.From)
 		}

@@ -54,6 +54,7 @@ func (d *Driver) Run() {
 
 func (d *Driver) driveRescale(id uint64) {
 	pause, phase, thaws := firstRescalePause, "", uint(0)
+	slowdown := &rescale.Slowdown{Interval: rescale.Timeout(d.opts.ElectionTimeout) / 2}
 	for s, v := d.systemLeader(); s != nil; s, v = d.systemLeader() {
 		op := v.Rescale(id)
 		if op == nil {
@@ -69,7 +70,7 @@ func (d *Driver) driveRescale(id uint64) {
 		if op.Finished() {
 			return
 		}
-		waiting, err := d.stepRescale(s, v, op, thaws)
+		waiting, err := d.stepRescale(s, v, op, thaws, slowdown)
 		if err != nil && d.ctx.Err() == nil {
 			d.opts.Logger.Warn("a step of an operation failed; it is tried again", "operation", id, "phase", phase, "error", err)
 		}
@@ -85,13 +86,16 @@ func (d *Driver) driveRescale(id uint64) {
 	}
 }
 
-func (d *Driver) stepRescale(s *system.System, v *meta.View, op *meta.Rescale, thaws uint) (waiting bool, err error) {
+func (d *Driver) stepRescale(
+	s *system.System, v *meta.View, op *meta.Rescale, thaws uint, slowdown *rescale.Slowdown,
+) (waiting bool, err error) {
 	failpoint.Hit("cluster.rescale.before-step")
 	requests := rescale.Requests(v, op)
 	for i := range requests {
-		requests[i].Thaws = thaws
+		requests[i].Thaws, requests[i].Halvings = thaws, slowdown.Halvings()
 	}
 	replies := d.askAll(v, requests)
+	slowdown.Consider(op.Phase, replies, time.Now())
 	failpoint.Hit("cluster.rescale.before-decide")
 	ctx, cancel := context.WithTimeout(d.ctx, system.ProposeTimeout)
 	defer cancel()
