@@ -42,6 +42,7 @@ func (n *Node) watchMemory() {
 			return
 		case <-tick.C:
 		}
+		budget.RelieveProcess()
 		if err := errors.Join(n.relieveHeap(), n.flushLargest()); err != nil { // a failed store is reported elsewhere
 			n.logger.Debug("freeing memory", "error", err)
 		}

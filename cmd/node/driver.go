@@ -23,6 +23,7 @@ func newDriver(c *config) (engine.Driver, *memory.Budget, error) {
 		return nil, nil, fmt.Errorf("starting the storage engine: %w", err)
 	}
 	cached := accel.NewDriver(d, budget.Limit(memory.StateCache))
+	budget.ReleaseNative = rocks.ReleaseFreeMemory
 	budget.Track(memory.BlockCache, func() int64 { return int64(d.CacheBytes()) })
 	budget.Track(memory.Memtables, func() int64 { return int64(d.MemtableBytes()) })
 	budget.Track(memory.StateCache, func() int64 {

@@ -281,3 +281,7 @@ func (d *Driver) Close() error {
 	C.ks_driver_free(d.c)
 	return nil
 }
+
+// ReleaseFreeMemory gives the system what the C allocator keeps. That has an arena for every few threads, and does not
+// reuse in one what is free in another, so it can keep as much again as the block cache holds.
+func ReleaseFreeMemory() { C.ks_release_free_memory() }

@@ -20,7 +20,7 @@ import (
 func resident(t *testing.T) int64 {
 	t.Helper()
 	debug.FreeOSMemory()
-	trimNative()
+	ReleaseFreeMemory()
 	b, err := os.ReadFile("/proc/self/statm")
 	must(t, err)
 	pages, err := strconv.ParseInt(strings.Fields(string(b))[1], 10, 64)

@@ -207,8 +207,8 @@ uint64_t ks_last_flush_micros(ks_store* s);
 // *ok tells whether the operator accepted them; the result as in ks_multi_get.
 ks_status ks_merge_for_test(uint8_t kind, int has_base, int partial, const char* values, size_t len, size_t n,
                             char** big, size_t* used, int* ok);
-// For tests: gives unused memory of the C allocator back to the system.
-void ks_trim_for_test(void);
+// Gives unused memory of the C allocator back to the system.
+void ks_release_free_memory(void);
 // For tests: keeps RocksDB in the whole process from compacting by itself, or lets
 // it go on; returns when it is so.
 void ks_hold_compactions_for_test(int hold);

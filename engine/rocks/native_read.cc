@@ -254,7 +254,7 @@ ks_status ks_merge_for_test(uint8_t kind, int has_base, int partial, const char*
   });
 }
 
-void ks_trim_for_test(void) {
+void ks_release_free_memory(void) {
 #ifdef __GLIBC__
   malloc_trim(0);
 #endif

@@ -47,10 +47,6 @@ func nativePrefixLen(width int, key []byte) int {
 	return int(C.ks_prefix_for_test(C.uint8_t(width), chars(key), C.size_t(len(key))))
 }
 
-// trimNative gives memory that the C allocator keeps back to the system, so
-// that the resident set shows what is in use.
-func trimNative() { C.ks_trim_for_test() }
-
 // holdCompactions keeps RocksDB in this process from compacting by itself until
 // release is called.
 func holdCompactions() (release func()) {

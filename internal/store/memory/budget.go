@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
 // Pool names a use of memory.
@@ -61,6 +62,11 @@ type Budget struct {
 	Total int64
 	// AllOnHeap gives the Go heap the whole budget, for an engine without native memory.
 	AllOnHeap bool
+	// ReleaseNative, if set, gives the system the free memory outside of the Go heap.
+	ReleaseNative func()
+
+	// rested is when RelieveProcess may work again.
+	rested time.Time
 
 	meters sync.Map // of func() int64, by Pool
 	tight  atomic.Bool

@@ -5,6 +5,7 @@ import (
 	"os"
 	"runtime/debug"
 	"runtime/metrics"
+	"time"
 )
 
 // gcPercent lets a small heap grow further between collections. The limit bounds a large one.
@@ -18,6 +19,19 @@ func (b *Budget) GovernProcess() {
 	}
 	b.Track(GoHeap, liveHeap)
 	b.Track(Process, resident)
+}
+
+// restFactor keeps releases, during which allocations wait, to a small part of the time.
+const restFactor = 50
+
+// RelieveProcess releases free native memory if the process exceeds the budget. One goroutine calls it now and then.
+func (b *Budget) RelieveProcess() {
+	if b == nil || b.ReleaseNative == nil || time.Now().Before(b.rested) || !b.Above(Process, 100) {
+		return
+	}
+	begun := time.Now()
+	b.ReleaseNative()
+	b.rested = time.Now().Add(restFactor * time.Since(begun))
 }
 
 // liveHeap is what the last collection found in use.
