@@ -14,7 +14,7 @@ import java.util.stream.Collectors;
 /** make bench-flink: runs the trials of each part in turns, round after round, and prints the medians. See docs/benchmarks.md. */
 public final class Bench {
     private static final List<String> PARTS = List.of("rates", "scale", "nexmark", "large", "sql", "disk", "points",
-            "neighbours");
+            "neighbours", "lifecycle", "tenfold");
     private static final List<String> BACKENDS = List.of("keelstate", "rocksdb", "forst");
     private static final List<String> QUERIES = List.of("q4", "q5", "q9", "q11");
     private static final List<String> JOBS = List.of("1000-uniform", "1000-zipf", "1000-reads", "100-uniform");
@@ -36,7 +36,7 @@ public final class Bench {
             SHORT.forEach(bench::take);
         }
         Arrays.stream(args).filter(arg -> !arg.equals("--short")).forEach(bench::take);
-        for (String part : bench.parts.isEmpty() ? PARTS : bench.parts) {
+        for (String part : bench.parts.isEmpty() ? PARTS.subList(0, PARTS.indexOf("tenfold")) : bench.parts) {
             switch (part) {
                 case "rates" -> bench.rates();
                 case "scale" -> bench.scale();
@@ -45,6 +45,8 @@ public final class Bench {
                 case "large" -> bench.large();
                 case "points" -> bench.points();
                 case "neighbours" -> bench.neighbours();
+                case "lifecycle" -> bench.lifecycle(List.of("1000"));
+                case "tenfold" -> bench.lifecycle(List.of("1000-one-node", "10000-one-node"));
                 default -> bench.disk();
             }
         }
@@ -113,6 +115,18 @@ public final class Bench {
                 double small = median("scale " + backend + " 100 " + what);
                 double large = median("scale " + backend + " 1000 " + what);
                 row(Map.of("back", "throughput is back", "rate", "records/s before").getOrDefault(what, what), backend, small, large, large / small);
+            }
+        }
+    }
+
+    private void lifecycle(List<String> variants) throws IOException, InterruptedException {
+        rounds.run(trials("lifecycle", List.of("keelstate"), variants));
+        heading("A job at full speed, in seconds; a node's peak memory in MiB", "state, MiB", "what", "median",
+                "against the first size");
+        for (String what : Lifecycle.FIGURES) {
+            for (String variant : variants) {
+                double figure = median("lifecycle keelstate " + variant + " " + what);
+                row(variant, what, figure, figure / median("lifecycle keelstate " + variants.get(0) + " " + what));
             }
         }
     }

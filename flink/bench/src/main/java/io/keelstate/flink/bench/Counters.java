@@ -92,9 +92,7 @@ final class Counters {
     }
 
     void requireRunning() throws Exception {
-        if (rig.flink.getJobStatus(job).get().isTerminalState()) {
-            rig.awaitEnd(job);
-        }
+        rig.requireRunning(job);
     }
 
     /** Starts the job, and pauses it after the first write of every key until the compactions that those cause are over. */

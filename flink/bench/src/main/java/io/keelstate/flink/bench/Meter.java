@@ -52,11 +52,16 @@ final class Meter {
         Trial.report("diskReads", (end.diskReadBytes - start.diskReadBytes) / records);
         Trial.report("cache", cache / MIB);
         Trial.report("disk", disk / MIB);
+        Trial.report("nodeMemory", peakMib(nodes));
+    }
+
+    /** The most memory that one of the processes has had. */
+    static double peakMib(List<ProcessHandle> nodes) throws IOException {
         long peak = 0;
         for (ProcessHandle node : nodes) {
             peak = Math.max(peak, kernelFigure(node, "status", "VmHWM:"));
         }
-        Trial.report("nodeMemory", peak / 1024.0);
+        return peak / 1024.0;
     }
 
     private static long kernelFigure(ProcessHandle process, String file, String name) throws IOException {

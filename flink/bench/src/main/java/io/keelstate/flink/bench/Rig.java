@@ -63,6 +63,21 @@ final class Rig {
                 .mapToLong(AbstractCheckpointStats::getEndToEndDuration).average().orElse(Double.NaN);
     }
 
+    void requireRunning(JobID job) throws Exception {
+        if (flink.getJobStatus(job).get().isTerminalState()) {
+            awaitEnd(job);
+        }
+    }
+
+    /** Cancels a job that retains its checkpoints, and returns the path of the last one. */
+    String stopAtCheckpoint(JobID job) throws Exception {
+        flink.triggerCheckpoint(job).get();
+        flink.cancelJob(job).get();
+        flink.requestJobResult(job).get();
+        return flink.getArchivedExecutionGraph(job).get().getCheckpointStatsSnapshot().getHistory()
+                .getLatestCompletedCheckpoint().getExternalPath();
+    }
+
     /** Throws what made the job fail. */
     void awaitEnd(JobID job) throws Exception {
         flink.requestJobResult(job).get().toJobExecutionResult(getClass().getClassLoader());

@@ -44,6 +44,7 @@ public final class Trial implements AutoCloseable {
             switch (args[0]) {
                 case "rates" -> trial.rates(args[2].split("-"));
                 case "scale" -> trial.scale(Long.parseLong(args[2]) * MIB);
+                case "lifecycle" -> trial.lifecycle(Long.parseLong(args[2].split("-")[0]) * MIB);
                 case "nexmark" -> trial.nexmark(args[2]);
                 case "sql" -> trial.sql(args[2]);
                 case "large" -> trial.large(args[2].startsWith("v2"));
@@ -140,6 +141,11 @@ public final class Trial implements AutoCloseable {
         report("rescale", millisSince(start, Collections.max(Counters.FIRST_RECORD.values())));
         counters.await(() -> Counters.perSecond(1000) >= 0.8 * before || millisSince(start, System.nanoTime()) > 120_000);
         report("back", millisSince(start, System.nanoTime()));
+    }
+
+    private void lifecycle(long stateBytes) throws Exception {
+        System.setProperty("flink.taskmanager.memory.segment-size", "4kb"); // barriers wait behind few records
+        new Lifecycle(new Rig(backend, endpoints, 3, 256, dir), cluster, stateBytes).run();
     }
 
     private void nexmark(String query) throws Exception {
