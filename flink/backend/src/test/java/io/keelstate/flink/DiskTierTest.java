@@ -55,11 +55,11 @@ class DiskTierTest {
     }
 
     @AfterEach
-    void nothingIsLeft() {
+    void nothingIsLeft() throws Exception {
         System.setErr(errors);
         errors.print(log);
         rig.close();
-        assertThat(dir).isEmptyDirectory();
+        Await.until(() -> assertThat(dir).isEmptyDirectory());
     }
 
     private void open(KeyedStateHandle... handles) throws Exception {

@@ -69,7 +69,11 @@ final class Job implements AutoCloseable {
     }
 
     static MiniCluster startFlink(MiniCluster.HaServices availability) throws Exception {
-        Configuration config = new Configuration().set(RestOptions.BIND_ADDRESS, "127.0.0.1").set(RestOptions.ADDRESS, "127.0.0.1")
+        return startFlink(availability, new Configuration());
+    }
+
+    static MiniCluster startFlink(MiniCluster.HaServices availability, Configuration config) throws Exception {
+        config.set(RestOptions.BIND_ADDRESS, "127.0.0.1").set(RestOptions.ADDRESS, "127.0.0.1")
                 .set(JobManagerOptions.BIND_HOST, "127.0.0.1").set(TaskManagerOptions.BIND_HOST, "127.0.0.1")
                 .set(HeartbeatManagerOptions.HEARTBEAT_TIMEOUT, Duration.ofMinutes(5)).set(RpcOptions.ASK_TIMEOUT_DURATION, Duration.ofMinutes(2));
         MiniCluster flink = new MiniCluster(new MiniClusterConfiguration.Builder().setConfiguration(config).setCommonBindAddress("127.0.0.1")

@@ -20,6 +20,8 @@ final class Filler {
     private static final int PAGE_ROWS = 10_000;
     /** A page that holds up a write-back for so long is given up. */
     private static final long PATIENCE_NANOS = TimeUnit.SECONDS.toNanos(2);
+    /** Each halves the pages and doubles the patience, so that a slow cluster fills the copy too. */
+    private static final int MAX_SETBACKS = 3;
 
     /** What a filler needs of its tier. The tier's lock guards all of the filler. */
     interface Host {
@@ -53,6 +55,7 @@ final class Filler {
     private final Map<Part, Fetch> fetches = new HashMap<>();
     /** The turns that it waits for or has. */
     private int turns;
+    private int setbacks;
 
     Filler(Host host, Copy copy, RowSource source, int pageBytes, Pace shared) {
         this.host = host;
@@ -97,7 +100,7 @@ final class Filler {
         Fetch fetch = new Fetch(host.nanos(), new ArrayList<>());
         fetches.put(part, fetch);
         host.unstored().forEach(writeBack -> note(part, fetch, writeBack));
-        source.page(part.group, part.cursor, RowKeys.END, PAGE_ROWS, pageBytes, false)
+        source.page(part.group, part.cursor, RowKeys.END, PAGE_ROWS, Math.max(1, pageBytes >> setbacks), false)
                 .whenComplete((page, failure) -> host.later(copy, () -> arrived(part, fetch, page)));
     }
 
@@ -119,6 +122,9 @@ final class Filler {
             if (page != null) {
                 List<List<Row>> newer = fetch.newer.stream().map(writeBack -> writeBack.rows.get(part.group)).toList();
                 copy.extend(part, page, newer);
+                if (setbacks > 0 && host.nanos() - fetch.begun < PATIENCE_NANOS / 4) {
+                    setbacks--;
+                }
             }
             abandon(part);
         }
@@ -145,8 +151,9 @@ final class Filler {
 
     void abandonSlowPages() {
         Map.copyOf(fetches).forEach((part, fetch) -> {
-            if (!fetch.newer.isEmpty() && host.nanos() - fetch.begun > PATIENCE_NANOS) {
+            if (!fetch.newer.isEmpty() && host.nanos() - fetch.begun > PATIENCE_NANOS << setbacks) {
                 abandon(part);
+                setbacks = Math.min(setbacks + 1, MAX_SETBACKS);
             }
         });
     }

@@ -214,7 +214,7 @@ final class Keeper implements Filler.Host {
         }
     }
 
-    /** It returns when the files and the managed memory are free. */
+    /** It returns when the managed memory is free. */
     void close() {
         closed = true;
         Copy current = copy;

@@ -190,6 +190,6 @@ final class RocksDisk implements Disk {
     @Override
     public void close() {
         IOUtils.closeAllQuietly(owned);
-        scratch.delete();
+        scratch.deleteLater();
     }
 }

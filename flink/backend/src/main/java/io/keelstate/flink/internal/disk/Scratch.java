@@ -105,6 +105,13 @@ final class Scratch {
         return bytes;
     }
 
+    /** A restart of the task should not wait for it, since it takes longer the more state there is. */
+    void deleteLater() {
+        Thread deleter = new Thread(this::delete, "Keelstate deletes " + dir.getFileName());
+        deleter.setDaemon(false); // a program that ends with its job leaves nothing behind
+        deleter.start();
+    }
+
     /** If that fails, the lock file stays, and the next task tries again. */
     void delete() {
         try {

@@ -102,6 +102,23 @@ class FillingTest {
     }
 
     @Test
+    void itFillsThoughEveryPageIsSlowAndMeetsWriteBacks() {
+        Simulation sim = restored(new Pace(1));
+        sim.tier.outgrown(GROUP_BYTES);
+        sim.runThread();
+        for (int page = 0; page < 2 * GROUPS * KEYS && !sim.reads.isEmpty(); page++) {
+            IntStream.rangeClosed(FIRST, LAST).forEach(group -> sim.tier.write(rows(group, ROW_BYTES)));
+            sim.applyWrites();
+            sim.pass(5);
+            sim.runThread();
+            sim.reads.remove(0).run();
+            sim.reads.remove(0).run();
+            sim.runThread();
+        }
+        assertThat(whole(sim)).hasSize(GROUPS);
+    }
+
+    @Test
     void aFullDiskKeepsItsKeyGroupsUnderUniformAccess() {
         Simulation sim = restored(new Pace(1));
         sim.limit = 5 * GROUP_BYTES;
