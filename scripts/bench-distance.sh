@@ -23,6 +23,7 @@ run_distance() {
     done
     stop_nodes 1 2 3
     kill "$relay_pid"
+    wait "$relay_pid" || true
     cluster_is_up="" relay_pid=""
     # Each client has one call in flight, so the mean time is the clients divided by the rate.
     awk -v ms="$ms" '{ print "Benchmark/" $3 "/shards=" $2 "/clients=" $4, $1, 100 * 1000 * $4 / $5 / ms, "%" }' \
