@@ -65,7 +65,12 @@ func main() {
 	count := flag.Int("rounds", 3, "rounds, of which the median is shown")
 	each := flag.Duration("time", 2*time.Second, "length of one measurement")
 	names := flag.String("systems", strings.Join(entrantNames(), ","), "the systems to run")
+	only := flag.String("calls", "", "only the calls whose name has this text, such as batch")
 	flag.Parse()
+	workloads = slices.DeleteFunc(workloads, func(w workload) bool { return !strings.Contains(w.name, *only) })
+	if len(workloads) == 0 {
+		log.Fatalf("no call has %q in its name; try write, batch or read", *only)
+	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := compare(ctx, strings.Split(*names, ","), *count, *each)
 	if stop(); err != nil {

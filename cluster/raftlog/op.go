@@ -3,6 +3,7 @@ package raftlog
 import (
 	"encoding/binary"
 	"hash/crc32"
+	"math/bits"
 	"sync"
 
 	"github.com/hashicorp/raft"
@@ -54,20 +55,26 @@ type move struct {
 	copyOff int  // of the copy in the payload
 }
 
+// pooledBytes holds a full entry of bulk writes. A giant one must not stay in the pool.
+const pooledBytes = 2 << 20
+
 var bufPool = sync.Pool{New: func() any { b := make([]byte, 0, 16<<10); return &b }}
 
 // newBuf returns a buffer with room for the record header and size bytes more.
 func newBuf(size int) []byte {
 	b := *bufPool.Get().(*[]byte)
 	if cap(b) < recordHeaderBytes+pad(size) {
-		b = make([]byte, 0, recordHeaderBytes+pad(size))
+		room := recordHeaderBytes + pad(size)
+		if room <= pooledBytes {
+			room = 1 << bits.Len(uint(room-1)) // so that it fits the next ones too
+		}
+		b = make([]byte, 0, room)
 	}
 	return b[:recordHeaderBytes]
 }
 
 func freeBuf(b []byte) {
-	const keep = 1 << 20 // a giant entry must not stay in the pool
-	if cap(b) <= keep {
+	if cap(b) <= pooledBytes {
 		bufPool.Put(&b)
 	}
 }

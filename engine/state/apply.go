@@ -54,13 +54,14 @@ func (l Layout) ApplyMeasured(tx *engine.Txn, d *Declaration, m *Mutation, st St
 }
 
 func (l Layout) apply(tx *engine.Txn, d *Declaration, m *Mutation, st Stamp) error {
+	if m.Op == OpValuePut && (d.Kind == KindValue || !d.TTL.Used()) {
+		l.putValue(tx, d, m, st)
+		return nil
+	}
 	cell := l.cell(m.Group, m.Key, m.Namespace)
 	switch m.Op {
 	case OpValuePut:
-		if d.Kind != KindValue && d.TTL.Used() {
-			return replaceAccumulator(tx, d, cell, m.Value, st)
-		}
-		tx.Put(d.ID, cell, appendValue(nil, d, st, 0, m.Value))
+		return replaceAccumulator(tx, d, cell, m.Value, st)
 	case OpClear:
 		return l.clear(tx, d, cell)
 	case OpListUpdate:
@@ -96,6 +97,14 @@ func (l Layout) apply(tx *engine.Txn, d *Declaration, m *Mutation, st Stamp) err
 		return l.mergeAccumulators(tx, d, cell, m, st)
 	}
 	return nil
+}
+
+// putValue is the most common write, so it allocates nothing for a small key and value.
+func (l Layout) putValue(tx *engine.Txn, d *Declaration, m *Mutation, st Stamp) {
+	var key [96]byte
+	var value [256]byte
+	cell := appendNamespace(l.keyPrefix(key[:0], m.Group, m.Key), m.Namespace)
+	tx.Put(d.ID, cell, appendValue(value[:0], d, st, 0, m.Value))
 }
 
 // header builds the header of a value that is written now.
