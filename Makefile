@@ -286,6 +286,7 @@ flink-conformance: node keelctl java-tools ## Flink's own SQL suites against a r
 	@cat flink/conformance/target/conformance.txt
 
 bench-flink: node keelctl java-tools ## Flink jobs on Keelstate, RocksDB and ForSt (docs/benchmarks.md)
+	@GO="$(GO)" build/tools.sh
 	@mvn --batch-mode --quiet -f flink/pom.xml --projects bench --also-make -Pclasspath -DskipTests package
 	@KEELSTATE_BINARIES=$(CURDIR)/bin java -cp flink/bench/target/classes:$$(cat flink/bench/target/classpath) io.keelstate.flink.bench.Bench $(ARGS)
 

@@ -71,6 +71,21 @@
         <profile>
             <!-- Writes target/classpath for make bench-flink. -->
             <id>classpath</id>
+            <dependencies>
+                <dependency>
+                    <groupId>org.apache.flink</groupId>
+                    <artifactId>flink-s3-fs-hadoop</artifactId>
+                    <version>${flink.version}</version>
+                    <scope>runtime</scope>
+                    <exclusions>
+                        <exclusion>
+                            <!-- The jar has them inside. -->
+                            <groupId>*</groupId>
+                            <artifactId>*</artifactId>
+                        </exclusion>
+                    </exclusions>
+                </dependency>
+            </dependencies>
             <build>
                 <plugins>
                     <plugin>

@@ -153,7 +153,7 @@ public final class Bench {
     private void large() throws IOException, InterruptedException {
         List<String> trials = rounds.before != null ? List.of("large keelstate v2", "large " + Rounds.BEFORE + " v2")
                 : List.of("large keelstate v2", "large forst v2", "large rocksdb v1", "large keelstate v1",
-                        "large keelstate v2-one-node");
+                        "large keelstate v2-one-node", "large forst v2-s3");
         rounds.run(trials);
         heading("640 MiB of state with 64 MiB of managed memory", "backend and API", "records/s", "against the first",
                 "Flink's CPU per record, microseconds", "the nodes'", "cache, MiB", "heap, MiB");

@@ -10,6 +10,7 @@ import java.util.Arrays;
 import java.util.Collections;
 import java.util.List;
 import java.util.Locale;
+import javax.annotation.Nullable;
 import org.apache.flink.configuration.CheckpointingOptions;
 import org.apache.flink.configuration.Configuration;
 import org.apache.flink.configuration.ExternalizedCheckpointRetention;
@@ -29,8 +30,11 @@ public final class Trial implements AutoCloseable {
     private final String backend;
     private final LocalCluster cluster;
     private final List<String> endpoints;
+    @Nullable
+    private final S3Server s3;
 
-    private Trial(String backend, String variant) throws IOException {
+    private Trial(String backend, String variant) throws IOException, InterruptedException {
+        s3 = variant.endsWith("-s3") ? new S3Server(dir) : null;
         this.backend = backend;
         int nodes = variant.endsWith("-one-node") ? 1 : 3;
         cluster = !backend.equals("keelstate") ? null : variant.endsWith("-1ms")
@@ -68,6 +72,9 @@ public final class Trial implements AutoCloseable {
         if (cluster != null) {
             cluster.close();
         }
+        if (s3 != null) {
+            s3.close();
+        }
     }
 
     static void report(String name, Object value) {
@@ -79,7 +86,8 @@ public final class Trial implements AutoCloseable {
     }
 
     private Meter meter() {
-        return new Meter(cluster == null ? List.of() : cluster.processes());
+        return new Meter(cluster != null ? cluster.processes()
+                : s3 != null ? List.of(s3.process.toHandle()) : List.of());
     }
 
     private static Configuration checkpointsEvery(int seconds) {
