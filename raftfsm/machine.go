@@ -20,8 +20,8 @@ type Options struct {
 	MaxBatchOps   int
 	// MaxTailBytes bounds the writes that a Tail holds in memory. Default 128 MiB.
 	MaxTailBytes int
-	// TailDir is where a Tail keeps the other writes. Without it, a full Tail fails.
-	TailDir string
+	// NewTailFile makes a file for the other writes. Without it, a full Tail fails.
+	NewTailFile func() (TailFile, error)
 	// HashMarks is how many of the newest hash marks keep their view. Default 4.
 	HashMarks int
 	// OnBarrier is called on the apply goroutine when a barrier was passed, while

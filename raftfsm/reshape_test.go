@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -102,7 +103,8 @@ func TestSplitAndMergeKeepEveryState(t *testing.T) {
 		const keys = 24
 		rnd := rand.New(rand.NewPCG(1, 2))
 		whole, right := newReplica(t, raftfsm.Options{}), left
-		left.opts.TailDir, left.opts.MaxTailBytes = t.TempDir(), 2000 // a few writes
+		left.opts.MaxTailBytes = 2000 // a few writes
+		left.opts.NewTailFile = func() (raftfsm.TailFile, error) { return os.CreateTemp(t.TempDir(), "tail") }
 		owner := func(key string) *replica {
 			if left.m.Header().Range.Contains(groupOf(key)) {
 				return left

@@ -21,7 +21,7 @@ type Tail struct {
 	broken error
 }
 
-// tailSpillBytes is the most that a Tail with a directory keeps in memory. Apply waits while it is written.
+// tailSpillBytes is the most that a Tail with a file keeps in memory. Apply waits while it is written.
 const tailSpillBytes = 8 << 20
 
 type tailBatch struct {
@@ -97,10 +97,10 @@ func (t *Tail) add(index uint64, decls declarations, b *engine.Batch) {
 	switch o := &t.machine.opts; {
 	case err != nil:
 		t.failLocked(err.Error())
-	case o.TailDir == "" && len(t.queue.memory) > o.MaxTailBytes:
+	case o.NewTailFile == nil && len(t.queue.memory) > o.MaxTailBytes:
 		t.failLocked(fmt.Sprintf("more than %d MiB were written meanwhile", o.MaxTailBytes>>20))
-	case o.TailDir != "" && len(t.queue.memory) > min(o.MaxTailBytes, tailSpillBytes):
-		if err := t.queue.spill(o.TailDir); err != nil {
+	case o.NewTailFile != nil && len(t.queue.memory) > min(o.MaxTailBytes, tailSpillBytes):
+		if err := t.queue.spill(o.NewTailFile); err != nil {
 			t.failLocked(fmt.Sprintf("the writes meanwhile could not be kept on the disk: %v", err))
 		}
 	}

@@ -9,7 +9,6 @@ import (
 	"hash/crc32"
 	"io"
 	"maps"
-	"os"
 	"slices"
 
 	"github.com/keelstate/keelstate/engine"
@@ -20,9 +19,16 @@ import (
 // checksum u32 of those and the batch. No other process ever reads it.
 const tailHeader = 8 + 4 + 4 + 4
 
-// tailQueue holds batches in order: the older ones in a file without a name, and the rest in memory.
+// TailFile is an empty file for the older writes of a Tail. Closing it removes it.
+type TailFile interface {
+	io.ReaderAt
+	io.WriterAt
+	io.Closer
+}
+
+// tailQueue holds batches in order: the older ones in a file, and the rest in memory.
 type tailQueue struct {
-	file    *os.File
+	file    TailFile
 	spilled int64
 	memory  []byte
 	decls   []declarations
@@ -47,17 +53,16 @@ func (q *tailQueue) push(b *tailBatch) {
 	q.memory = append(append(q.memory, header[:]...), b.data.Bytes()...)
 }
 
-// spill moves what is in memory to the file, which it makes in dir.
-func (q *tailQueue) spill(dir string) (err error) {
+// spill moves what is in memory to the file.
+func (q *tailQueue) spill(create func() (TailFile, error)) error {
 	if q.file == nil {
-		if q.file, err = os.CreateTemp(dir, "tail-*.tmp"); err != nil {
+		file, err := create()
+		if err != nil {
 			return err
 		}
-		if err := os.Remove(q.file.Name()); err != nil {
-			return err
-		}
+		q.file = file
 	}
-	if _, err := q.file.Write(q.memory); err != nil {
+	if _, err := q.file.WriteAt(q.memory, q.spilled); err != nil {
 		return err
 	}
 	q.spilled, q.memory = q.spilled+int64(len(q.memory)), q.memory[:0]

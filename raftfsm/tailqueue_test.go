@@ -11,17 +11,20 @@ import (
 )
 
 func TestATailKeepsItsOrderOnDiskAndNoticesEveryDamagedByte(t *testing.T) {
-	dir, q := t.TempDir(), tailQueue{}
+	var q tailQueue
+	create := func() (TailFile, error) { return os.CreateTemp(t.TempDir(), "tail") }
 	defer q.discard()
 	var want []string
-	describe := func(b *tailBatch) string { return fmt.Sprint(b.index, len(b.decls), b.data.Len(), b.data.Bytes()) }
+	describe := func(b *tailBatch) string {
+		return fmt.Sprintf("%d %d %d %x", b.index, len(b.decls), b.data.Len(), b.data.Bytes())
+	}
 	for i := range 8 {
 		b := tailBatch{index: uint64(i), decls: []declarations{{1: nil}, {1: nil, 2: nil}}[i/5]}
 		b.data.Put(1, []byte{byte(i)}, make([]byte, i))
 		b.data.Delete(1, []byte("gone"))
 		q.push(&b)
 		if want = append(want, describe(&b)); i%3 == 2 {
-			if err := q.spill(dir); err != nil {
+			if err := q.spill(create); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -35,9 +38,6 @@ func TestATailKeepsItsOrderOnDiskAndNoticesEveryDamagedByte(t *testing.T) {
 	}
 	if got, err := read(); err != nil || !slices.Equal(got, want) {
 		t.Fatalf("%q, %v; want %q", got, err, want)
-	}
-	if files, err := os.ReadDir(dir); err != nil || len(files) > 0 {
-		t.Errorf("a crash would leave %v, %v", files, err)
 	}
 	flip := func(at int64) {
 		var b [1]byte

@@ -61,6 +61,20 @@ func Link(kept, dir string) error {
 	return snapshot.Link(dir, kept, &files)
 }
 
+// TailFiles makes files in dir that have no name, so that a crash leaves none of their contents behind.
+func TailFiles(dir string) func() (raftfsm.TailFile, error) {
+	return func() (raftfsm.TailFile, error) {
+		file, err := os.CreateTemp(dir, "tail-*.tmp")
+		if err != nil {
+			return nil, err
+		}
+		if err := os.Remove(file.Name()); err != nil {
+			return nil, errors.Join(err, file.Close())
+		}
+		return file, nil
+	}
+}
+
 // Stores makes private stores beside a replica's live one. A restart removes them.
 type Stores struct {
 	Driver engine.Driver

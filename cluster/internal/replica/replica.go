@@ -17,6 +17,7 @@ import (
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster/internal/backup"
 	"github.com/keelstate/keelstate/cluster/internal/datadir"
+	"github.com/keelstate/keelstate/cluster/internal/handover"
 	"github.com/keelstate/keelstate/cluster/internal/metrics"
 	"github.com/keelstate/keelstate/cluster/internal/proposer"
 	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
@@ -285,7 +286,7 @@ func (r *Replica) openMachine(name string) error {
 // adoptStore opens the state machine on a store, which it closes if that fails.
 func (r *Replica) adoptStore(store engine.Store) (err error) {
 	r.machine, err = raftfsm.Open(store, raftfsm.Options{OnFatal: r.machineFailed, OnBarrier: r.backup.BarrierPassed, OnRollback: r.backup.RollBack,
-		OnSplit: r.keepForChild, OnAbsorb: r.absorb, TailDir: r.dir,
+		OnSplit: r.keepForChild, OnAbsorb: r.absorb, NewTailFile: handover.TailFiles(r.dir),
 		MaxTailBytes: int(r.node.opts.Memory.Limit(memory.MergeTails) / 2)})
 	if err != nil {
 		return errors.Join(err, store.Close())
