@@ -19,9 +19,10 @@ final class RocksOptions {
 
     /** @param limit the slot's disk; a compaction should need only a small part of it */
     static Options of(long limit, RocksMemory memory, Filter filter) {
-        long memtable = Math.max(MIN_MEMTABLE, Math.min(Math.min(MAX_MEMTABLE, memory.memtableBytes / 2), limit / 64));
+        long memtable = Math.max(MIN_MEMTABLE, Math.min(Math.min(MAX_MEMTABLE, memory.memtableBytes / 2), limit / 160));
         try (DBOptions database = database(memory);
-                ColumnFamilyOptions family = ColumnFamilyOptions.getColumnFamilyOptionsFromProps(family(memtable))) {
+                ColumnFamilyOptions family = ColumnFamilyOptions.getColumnFamilyOptionsFromProps(
+                        family(memtable, limit))) {
             return new Options(database, family.setTableFormatConfig(tables(memory, filter)));
         }
     }
@@ -34,7 +35,7 @@ final class RocksOptions {
                 .setMaxManifestFileSize(4 << 20);
     }
 
-    private static Properties family(long memtable) {
+    private static Properties family(long memtable, long limit) {
         Properties options = new Properties();
         options.setProperty("write_buffer_size", String.valueOf(memtable));
         options.setProperty("arena_block_size", String.valueOf(Math.min(memtable / 8, 1 << 20)));
@@ -44,6 +45,10 @@ final class RocksOptions {
         options.setProperty("target_file_size_base", String.valueOf(memtable));
         options.setProperty("max_bytes_for_level_base", String.valueOf(4 * memtable));
         options.setProperty("max_compaction_bytes", String.valueOf(12 * memtable));
+        // That does not bound a compaction of level 0, so writes wait before the level outgrows the headroom.
+        long mostFiles = Math.max(8, Math.min(limit / 20 / memtable, 36));
+        options.setProperty("level0_slowdown_writes_trigger", String.valueOf(mostFiles * 3 / 4));
+        options.setProperty("level0_stop_writes_trigger", String.valueOf(mostFiles));
         options.setProperty("level_compaction_dynamic_level_bytes", "true");
         options.setProperty("compression", "kNoCompression");
         options.setProperty("bottommost_compression", "kLZ4Compression");

@@ -7,7 +7,7 @@ import java.util.concurrent.atomic.AtomicLong;
  * the marks are below the limit. The tier's lock guards it; metrics may read it late.
  */
 final class Space {
-    private static final long MAX_HEADROOM = 1L << 30;
+    private static final long MAX_HEADROOM = 4L << 30;
 
     private final AtomicLong slot;
     private volatile long own;
