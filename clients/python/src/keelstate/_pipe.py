@@ -8,6 +8,7 @@ from typing import Any
 import grpc
 
 from ._connection import ATTEMPT_SECONDS, Attempt, Connection
+from ._distance import AnswerTimes
 from ._errors import Error, refusal
 from ._fork import using_grpc
 from ._wire import VARINT
@@ -45,6 +46,7 @@ class Pipe:
         self._sent: dict[int, Done] = {}
         self._call: Any = None
         self._last_message = 0.0
+        self._times = AnswerTimes()
 
     def send(self, request: bytes, done: Done) -> int:
         """Queue an encoded request without a tag, and return its tag."""
@@ -107,6 +109,8 @@ class Pipe:
         for message in call:
             with self._lock:
                 for result in message.results:
+                    if result.tag == self._times.tag:
+                        self._times.answered(time.monotonic())
                     if done := self._sent.pop(result.tag, None):
                         done(result, result.error if result.HasField("error") else None)
                 if self._queued and self._worth_sending():
@@ -133,6 +137,8 @@ class Pipe:
                 taken.append(tag)
             for tag in taken:
                 del self._queued[tag]
+            if taken and self._times.tag not in self._sent:
+                self._times.sent(taken[0], time.monotonic())
             self._last_message = 0.0 if self._queued else time.monotonic()  # what did not fit follows at once
             return pieces
 
@@ -146,7 +152,7 @@ class Pipe:
                 if not self._work.wait(_IDLE_SECONDS) and tag == self._tag and not self._sent:
                     self.open = False
                 continue
-            linger = self._last_message + _LINGER_SECONDS - time.monotonic()
+            linger = self._last_message + self._times.patience(_LINGER_SECONDS) - time.monotonic()
             if linger <= 0 or self._worth_sending():
                 return
             self._work.wait(linger)
