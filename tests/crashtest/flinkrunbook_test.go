@@ -131,7 +131,8 @@ func TestFlinkJobsSurviveTheDisastersOfTheRunbook(t *testing.T) {
 	}
 	o.found(3)
 	f := startFlink(t, "state.backend.keelstate.endpoints: "+strings.Join(o.endpoints, ","),
-		"state.backend.keelstate.resume-points.interval: 1 s")
+		"state.backend.keelstate.resume-points.interval: 1 s",
+		"state.backend.keelstate.cache-size: 8kb") // so the tasks read their disk tiers
 	f.start("taskmanager")
 	f.start("taskmanager")
 	r := &runbook{operator: o, flink: f, feed: f.feedFlights("output", "second"), ids: map[string]string{}}
