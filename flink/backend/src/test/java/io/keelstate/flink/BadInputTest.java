@@ -52,6 +52,7 @@ class BadInputTest {
         "endpoints|http://127.0.0.1:1|host:port", "endpoints|127.0.0.1:99999|host:port", "timeout|0 s|above zero", "timeout|soon|soon",
         "cache-size|0|above zero", "cache-size|1 tb|heap", "write-buffer-size|0|above zero", "ttl-sweep-interval|0 s|above zero",
         "cache-size|512|512 mb", "write-buffer-size|64|64 mb", "timeout|60|60 s", "ttl-sweep-interval|30|30 s",
+        "disk.size|20|20 gb", "disk.size|-1|leave it unset", "disk.size|1.5gb|whole number",
         "tls-dir|no-such-directory|no-such-directory", "application|a b/c|a b/c", "keyspace|a b/c|a b/c"})
     void badSettingIsNamed(String name, String value, String cause) {
         rig.config.setString("state.backend.keelstate." + name, value);

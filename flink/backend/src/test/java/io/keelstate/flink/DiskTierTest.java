@@ -23,6 +23,7 @@ import org.apache.flink.api.common.typeutils.base.array.BytePrimitiveArraySerial
 import org.apache.flink.configuration.MemorySize;
 import org.apache.flink.runtime.state.AbstractKeyedStateBackend;
 import org.apache.flink.runtime.state.KeyedStateHandle;
+import org.apache.flink.util.FileUtils;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
@@ -227,6 +228,24 @@ class DiskTierTest {
         change(1);
         checkAllFromDisk();
         assertThat(dir).isNotEmptyDirectory();
+        assertThat(warnings()).hasSize(2).anyMatch(line -> line.contains(dir.resolve("a") + " is missing"))
+                .anyMatch(line -> line.contains(dir.resolve("b") + " is missing"));
+    }
+
+    @Test
+    void withAFileForItsDirectory() throws Exception {
+        rig.config.set(KeelstateOptions.DISK_DIRECTORIES, List.of("pom.xml"));
+        runsWithout(Status.NO_DIRECTORY, Path.of("pom.xml").toAbsolutePath() + " is a file");
+    }
+
+    @Test
+    void itNoticesThatItsFilesWereDeletedThoughNothingIsWritten() throws Exception {
+        open();
+        change(1);
+        checkAllFromDisk();
+        Await.until(() -> FileUtils.cleanDirectory(dir.toFile()));
+        awaitStatus(Status.DAMAGED);
+        checkAll();
     }
 
     private static boolean run(String... command) throws Exception {

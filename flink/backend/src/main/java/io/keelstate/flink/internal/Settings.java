@@ -67,6 +67,9 @@ public record Settings(Target target, String keyspace, String application, Optio
         String value = config.toMap().getOrDefault(option.key(), "").strip();
         if (value.matches("[1-9]\\d*")) {
             throw new IllegalConfigurationException(option.key() + " has no unit. Add one, as in \"" + value + " " + likely + "\".");
+        } else if (likely.endsWith("b") && value.matches("-.*|\\d*[.,]\\d.*")) {
+            throw new IllegalConfigurationException(option.key() + " is \"" + value + "\". Give a whole number that is "
+                    + "not negative, as in \"1500 mb\", or leave it unset for its default.");
         }
     }
 

@@ -52,9 +52,10 @@ public final class DiskTier implements RowStore {
     /** It touches the disk only after {@link #outgrown}. Whoever ends the thread must also close the tier. */
     public static DiskTier of(RowStore cluster, RowSource pages, DiskSettings settings,
             KeyedStateBackendParameters<?> task, ScheduledExecutorService thread) {
-        SlotDisks disks = new SlotDisks(settings, task.getEnv(), task.getManagedMemoryFraction());
+        Warnings warnings = new Warnings(task.getEnv().getJobInfo());
+        SlotDisks disks = new SlotDisks(settings, task.getEnv(), task.getManagedMemoryFraction(), warnings);
         DiskTier tier = new DiskTier(new Parts(cluster, pages, task.getKeyGroupRange(), disks, disks.slotBytes(),
-                Pace.PROCESS, thread, System::nanoTime, new Warnings(task.getEnv().getJobInfo())));
+                Pace.PROCESS, thread, System::nanoTime, warnings));
         thread.scheduleWithFixedDelay(tier.keeper::tick, 1, 1, TimeUnit.SECONDS);
         return tier;
     }

@@ -9,12 +9,16 @@ import java.util.Queue;
 import java.util.concurrent.RejectedExecutionException;
 import javax.annotation.Nullable;
 import javax.annotation.concurrent.GuardedBy;
+import org.slf4j.Logger;
+import org.slf4j.LoggerFactory;
 
 /**
  * Opens a tier's copy, keeps it current and within its space, and replaces it when it breaks. Its monitor is the tier's
  * lock. Only the tier's thread takes that, and whoever closes the tier.
  */
 final class Keeper implements Filler.Host {
+    private static final Logger LOG = LoggerFactory.getLogger(Keeper.class);
+
     final Space space;
     private final DiskTier.Parts parts;
 
@@ -131,6 +135,9 @@ final class Keeper implements Filler.Host {
             Copy opened = new Copy(parts.disks().open(), parts.groups().getStartKeyGroup(),
                     parts.groups().getNumberOfKeyGroups(), parts.cluster()::isUnused);
             filler = new Filler(this, opened, parts.pages(), pageBytes, parts.pace());
+            if (status != Status.NOT_NEEDED) {
+                LOG.info("A disk tier that could not be used has been started again.");
+            }
             status = Status.IN_USE;
             copy = opened;
         } catch (Unusable why) {

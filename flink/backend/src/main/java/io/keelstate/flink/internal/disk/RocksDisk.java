@@ -4,6 +4,7 @@ import io.keelstate.client.Page;
 import io.keelstate.client.Row;
 import io.keelstate.flink.internal.cache.RowKeys;
 import java.io.IOException;
+import java.nio.file.Files;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.Arrays;
@@ -166,6 +167,9 @@ final class RocksDisk implements Disk {
     /** RocksDB flushes only the disk that is being written when the slot's memtables are full, however small it is. */
     @Override
     public void tend() throws IOException {
+        if (!Files.isDirectory(scratch.dir)) { // the open files would work on until the next flush
+            throw new IOException(scratch.dir + " has been deleted");
+        }
         try (FlushOptions later = new FlushOptions().setWaitForFlush(false).setAllowWriteStall(true)) {
             int disks = memory.disks.get();
             if (disks > 1 && db.getLongProperty("rocksdb.num-entries-active-mem-table") > 0

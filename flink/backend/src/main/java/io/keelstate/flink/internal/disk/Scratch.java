@@ -85,7 +85,7 @@ final class Scratch {
             Scratch other = open(lockFile, StandardOpenOption.WRITE);
             try {
                 if (other.lock.tryLock() != null) {
-                    LOG.info("Deleting {}, the disk tier of a process that has ended.", other.dir);
+                    LOG.info("Deleting {}, a disk tier that an earlier task has left behind.", other.dir);
                     other.deleteFiles();
                 }
             } finally {

@@ -10,6 +10,7 @@ import java.util.Arrays;
 import java.util.Collections;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.WeakHashMap;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicLong;
@@ -29,7 +30,8 @@ final class SlotDisks implements Disk.Opener {
     private static final long LEAST_BYTES = 256 << 10;
     /** What stays free on the file system: a twentieth of it, but no more than this. */
     private static final long MAX_RESERVE = 1L << 30;
-    private static final String DIRECTORIES = KeelstateOptions.DISK_DIRECTORIES.key();
+    private static final String CHOOSE_ANOTHER = "name another in " + KeelstateOptions.DISK_DIRECTORIES.key()
+            + ", which overrides Flink's own directories.";
     private static final AtomicInteger TURN = new AtomicInteger();
     @GuardedBy("SlotDisks.class")
     private static final Map<MemoryManager, AtomicLong> SLOT_BYTES = new WeakHashMap<>();
@@ -39,17 +41,19 @@ final class SlotDisks implements Disk.Opener {
     static volatile BiFunction<Path, Disk, Disk> wrapper = (directory, disk) -> disk;
 
     private final long size;
+    private final Warnings warnings;
     private final MemoryManager memory;
     private final double managedFraction;
     /** The first one is in use. The tier's lock guards their order. */
     private final List<Path> directories = new ArrayList<>();
 
-    SlotDisks(DiskSettings settings, Environment env, double managedFraction) {
+    SlotDisks(DiskSettings settings, Environment env, double managedFraction, Warnings warnings) {
         size = settings.bytes();
+        this.warnings = warnings;
         memory = env.getMemoryManager();
         this.managedFraction = managedFraction;
         (settings.directories().isEmpty() ? temporary(env) : settings.directories())
-                .forEach(name -> directories.add(Path.of(name)));
+                .forEach(name -> directories.add(Path.of(name).toAbsolutePath()));
         Collections.rotate(directories, -TURN.getAndIncrement()); // tasks take the directories in turns
     }
 
@@ -78,27 +82,28 @@ final class SlotDisks implements Disk.Opener {
         if (managedFraction <= 0 || memory.getMemorySize() == 0) {
             throw noMemory("The slot has no managed memory for its state backend", null);
         }
-        Unusable trouble = troubleOfDirectory();
-        for (int others = directories.size() - 1; trouble != null && others > 0; others--) {
-            Collections.rotate(directories, -1);
-            trouble = troubleOfDirectory();
+        List<Unusable> troubles = directories.stream().map(this::troubleOf).toList();
+        int usable = troubles.indexOf(null);
+        if (usable < 0) {
+            throw troubles.get(0);
         }
-        if (trouble != null) {
-            throw trouble;
-        }
+        troubles.stream().filter(Objects::nonNull).forEach(warnings::skipped);
+        Collections.rotate(directories, -usable);
     }
 
     @Nullable
-    private Unusable troubleOfDirectory() {
-        if (!Files.isDirectory(directory())) {
-            return new Unusable(Status.NO_DIRECTORY, directory() + " is missing, or no directory. Create it on every "
-                    + "TaskManager, or change " + DIRECTORIES + ".", null);
-        } else if (!Files.isWritable(directory())) {
-            return new Unusable(Status.READ_ONLY, directory() + " is read-only. Let Flink's user write there, or "
-                    + "change " + DIRECTORIES + ".", null);
+    private Unusable troubleOf(Path directory) {
+        if (!Files.exists(directory)) {
+            return new Unusable(Status.NO_DIRECTORY,
+                    directory + " is missing. Create it on every TaskManager, or " + CHOOSE_ANOTHER, null);
+        } else if (!Files.isDirectory(directory)) {
+            return new Unusable(Status.NO_DIRECTORY, directory + " is a file. Replace it, or " + CHOOSE_ANOTHER, null);
+        } else if (!Files.isWritable(directory)) {
+            return new Unusable(Status.READ_ONLY,
+                    directory + " is read-only. Let Flink's user write there, or " + CHOOSE_ANOTHER, null);
         }
-        long limit = limit(slotBytes().get());
-        return limit < LEAST_BYTES ? full(limit) : null;
+        long limit = limit(directory, slotBytes().get());
+        return limit < LEAST_BYTES ? full(directory, limit) : null;
     }
 
     private static Unusable noMemory(String what, @Nullable Throwable cause) {
@@ -110,11 +115,16 @@ final class SlotDisks implements Disk.Opener {
 
     @Override
     public Unusable full(long limit) {
+        return full(directory(), limit);
+    }
+
+    private Unusable full(Path directory, long limit) {
         return new Unusable(Status.FULL, limit < size
-                ? "The file system of " + directory() + " has too little room for the state. Free some, or change "
-                        + DIRECTORIES + "."
-                : "The state does not fit " + KeelstateOptions.DISK_SIZE.key() + ", which is "
-                        + new MemorySize(size) + " for each slot. Raise it to three times its state.", null);
+                ? "The file system of " + directory + " has too little room for the state. Free some, or "
+                        + CHOOSE_ANOTHER
+                : "The state does not fit " + KeelstateOptions.DISK_SIZE.key() + ", which is " + new MemorySize(size)
+                        + " for each slot. Leave it unset, or allow three times the state of a slot; keelctl job list "
+                        + "shows that of the whole job.", null);
     }
 
     @Override
@@ -124,7 +134,11 @@ final class SlotDisks implements Disk.Opener {
 
     @Override
     public long limit(long used) {
-        File volume = directory().toFile();
+        return limit(directory(), used);
+    }
+
+    private long limit(Path directory, long used) {
+        File volume = directory.toFile();
         long reserve = Math.min(volume.getTotalSpace() / 20, MAX_RESERVE);
         return Math.max(0, Math.min(size, used + volume.getUsableSpace() - reserve));
     }
@@ -157,7 +171,7 @@ final class SlotDisks implements Disk.Opener {
 
     @Override
     public Unusable explain(Throwable failure) {
-        Unusable trouble = troubleOfDirectory();
+        Unusable trouble = troubleOf(directory());
         if (trouble != null) {
             return trouble;
         }

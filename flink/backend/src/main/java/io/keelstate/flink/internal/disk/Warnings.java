@@ -18,9 +18,16 @@ record Warnings(JobInfo job) implements Consumer<Unusable> {
     @Override
     public void accept(Unusable why) {
         if (why.status != Status.SWITCHED_OFF && isNew(job.getJobId() + " " + why.status)) {
-            LOG.warn("Job {} reads what its cache misses from the Keelstate cluster, which is slower than its disk "
-                    + "tier. {}", job.getJobName(), why.getMessage());
+            LOG.warn("Job {} cannot fully use its disk tier. If its state outgrows the cache, it reads from the "
+                    + "Keelstate cluster, which is slower. {}", job.getJobName(), why.getMessage());
             LOG.debug("The disk tier's failure:", why);
+        }
+    }
+
+    /** One of several directories cannot be used. */
+    void skipped(Unusable why) {
+        if (isNew(job.getJobId() + " " + why.getMessage())) {
+            LOG.warn("Job {} leaves out a directory of its disk tier. {}", job.getJobName(), why.getMessage());
         }
     }
 
