@@ -3,7 +3,6 @@ package keel
 import (
 	"context"
 	"errors"
-	"slices"
 
 	"github.com/keelstate/keelstate/api/keelstatepb"
 	"github.com/keelstate/keelstate/keygroup"
@@ -193,7 +192,7 @@ func (c *Client) collect(ctx context.Context, parts []*part, r *Result) {
 			c.collect(ctx, part.write.next, r)
 			continue
 		}
-		pr := PartResult{Shard: part.shard, Err: e, Ordinals: slices.Grow([]int(nil), len(part.content.Mutations))}
+		pr := PartResult{Shard: part.shard, Err: e}
 		for _, m := range part.content.Mutations {
 			pr.Ordinals = append(pr.Ordinals, int(m.Ordinal))
 		}

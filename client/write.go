@@ -161,7 +161,6 @@ func (c *Client) cut(b *Batch) ([]*part, error) {
 		p.bytes += len(pre.pb.Key) + len(pre.pb.UserKey) + len(pre.pb.Value) + len(pre.pb.GetNamespace().GetValue())
 		p.content.Preconditions = append(p.content.Preconditions, pre.pb)
 	}
-	var numbered []keelstatepb.Mutation
 	for i := range b.mutations {
 		m := &b.mutations[i]
 		if m.pb == nil && b.claim != nil {
@@ -172,14 +171,7 @@ func (c *Client) cut(b *Batch) ([]*part, error) {
 			return nil, err
 		}
 		p.bytes += m.bytes
-		pb := m.pb
-		if pb.Ordinal != uint32(i) { // other batches may use it too, so it is copied
-			if len(numbered) == 0 {
-				numbered = make([]keelstatepb.Mutation, min(len(b.mutations)-i, 64))
-			}
-			pb, numbered = copyInto(&numbered[0], pb, uint32(i)), numbered[1:]
-		}
-		p.content.Mutations = append(p.content.Mutations, pb)
+		p.content.Mutations = append(p.content.Mutations, ordinal(m.pb, uint32(i)))
 	}
 	if len(parts) > 1 && (b.atomic || len(b.preconditions) > 0) {
 		return nil, invalid("batch", fmt.Sprintf("it is atomic but its keys belong to %d shards; keys of one key group always share a shard", len(parts)))
@@ -195,15 +187,18 @@ func (c *Client) cut(b *Batch) ([]*part, error) {
 	return parts, nil
 }
 
-func copyMutation(m *keelstatepb.Mutation, i uint32) *keelstatepb.Mutation {
-	return copyInto(new(keelstatepb.Mutation), m, i)
+// ordinal returns m under a position; a mutation that is used twice is copied.
+func ordinal(m *keelstatepb.Mutation, i uint32) *keelstatepb.Mutation {
+	if i == m.Ordinal {
+		return m
+	}
+	return copyMutation(m, i)
 }
 
-func copyInto(to, m *keelstatepb.Mutation, i uint32) *keelstatepb.Mutation {
-	*to = keelstatepb.Mutation{Ordinal: i, State: m.State, Op: m.Op, Key: m.Key, Namespace: m.Namespace, Value: m.Value,
+func copyMutation(m *keelstatepb.Mutation, i uint32) *keelstatepb.Mutation {
+	return &keelstatepb.Mutation{Ordinal: i, State: m.State, Op: m.Op, Key: m.Key, Namespace: m.Namespace, Value: m.Value,
 		Elements: m.Elements, Entries: m.Entries, Sources: m.Sources, NullElements: m.NullElements, EventTimeMs: m.EventTimeMs, Records: m.Records, Branch: m.Branch,
 		Follows: m.Follows, Position: m.Position, KeyGroup: m.KeyGroup, KeyRange: m.KeyRange, Count: m.Count, TimeMs: m.TimeMs, Version: m.Version}
-	return to
 }
 
 // beginBare sends a write without a session: again only while no attempt can
