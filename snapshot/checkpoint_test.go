@@ -150,7 +150,8 @@ func TestGoldenCheckpoints(t *testing.T) {
 		}
 	}
 	for name, m := range goldens() {
-		golden(t, name+".txt", dumped(t, mustEncode(t, m)))
+		b := mustEncode(t, m)
+		golden(t, fmt.Sprintf("../v%d/%s.txt", b[4], name), dumped(t, b))
 	}
 }
 

@@ -38,5 +38,7 @@
 //	SN11 A segment is decoded only if magic, version and checksum are right, every
 //	     length is within its bound, and it has every entry that its head claims.
 //	SN12 The segments of a manifest have every entry from behind its files up to its
-//	     index, none twice; without segments a manifest is of version 1.
+//	     index, none twice; without segments or unhashed files a manifest is of version 1.
+//	SN13 An unhashed file gets its SHA-256 only from bytes that have its CRC-32C, so
+//	     damage since its first snapshot is never passed on as sound.
 package snapshot

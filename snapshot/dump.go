@@ -56,6 +56,10 @@ func dumpManifest(w io.Writer, m *Manifest) {
 	fmt.Fprintf(w, "%d files, %d bytes\n", len(m.Files), m.Bytes()-m.Changelog.Bytes())
 	for i := range m.Files {
 		f := &m.Files[i]
+		if f.Unhashed {
+			fmt.Fprintf(w, "file %q size %d crc32c %08x\n", f.Name, f.Size, f.CRC32C)
+			continue
+		}
 		fmt.Fprintf(w, "file %q size %d sha256 %x", f.Name, f.Size, f.SHA256)
 		if f.Object != "" {
 			fmt.Fprintf(w, " object %q offset %d length %d", f.Object, f.Offset, f.Length)

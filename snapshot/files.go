@@ -36,6 +36,9 @@ type HashCache struct {
 // knownHash is the hash of a file, and when it was computed of the file's bytes.
 type knownHash struct {
 	sum [sha256.Size]byte
+	crc uint32
+	// has says which of the two are known.
+	has digests
 	at  time.Time
 }
 
@@ -53,11 +56,10 @@ const maxCached = 200_000
 // NewHashCache returns an empty cache.
 func NewHashCache() *HashCache { return &HashCache{m: map[fileIdentity]knownHash{}} }
 
-func (c *HashCache) get(id fileIdentity) (sum [sha256.Size]byte, ok bool) {
+func (c *HashCache) get(id fileIdentity) knownHash {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	k, ok := c.m[id]
-	return k.sum, ok
+	return c.m[id]
 }
 
 // read says whether the file of that name in dir was read within the time given, was
@@ -77,16 +79,17 @@ func (c *HashCache) read(dir string, want *File, within time.Duration) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	k, ok := c.m[id]
-	return ok && k.sum == want.SHA256 && id.size == want.Size && time.Since(k.at) < within
+	return ok && k.has&bySHA256 != 0 && k.sum == want.SHA256 && id.size == want.Size && time.Since(k.at) < within
 }
 
-func (c *HashCache) put(id fileIdentity, sum [sha256.Size]byte) {
+func (c *HashCache) put(id fileIdentity, k knownHash) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.m) >= maxCached {
 		clear(c.m)
 	}
-	c.m[id] = knownHash{sum: sum, at: time.Now()}
+	k.at = time.Now()
+	c.m[id] = k
 }
 
 // note remembers the hash of a file that was just compared with it; what changes,
@@ -100,7 +103,7 @@ func (c *HashCache) note(dir string, f *File) {
 		return
 	}
 	if id, ok := identityOf(f.Name, st); ok {
-		c.put(id, f.SHA256)
+		c.put(id, knownHash{sum: f.SHA256, has: bySHA256})
 	}
 }
 
@@ -116,6 +119,13 @@ func identityOf(name string, st fs.FileInfo) (fileIdentity, bool) {
 // the order of their names. Only files that never change are taken from the
 // cache.
 func HashFiles(ctx context.Context, dir string, cache *HashCache) ([]File, error) {
+	return describeFiles(ctx, dir, func(ctx context.Context, name string) (File, error) {
+		return hashFile(ctx, dir, name, cache)
+	})
+}
+
+func describeFiles(ctx context.Context, dir string,
+	describe func(ctx context.Context, name string) (File, error)) ([]File, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return nil, fmt.Errorf("hashing files: %w", err)
@@ -130,7 +140,7 @@ func HashFiles(ctx context.Context, dir string, cache *HashCache) ([]File, error
 	g.SetLimit(hashParallel)
 	for i, e := range entries {
 		g.Go(func() error {
-			f, err := hashFile(ctx, dir, e.Name(), cache)
+			f, err := describe(ctx, e.Name())
 			files[i] = f
 			return err
 		})
@@ -143,37 +153,8 @@ func HashFiles(ctx context.Context, dir string, cache *HashCache) ([]File, error
 }
 
 func hashFile(ctx context.Context, dir, name string, cache *HashCache) (File, error) {
-	f, err := os.Open(filepath.Join(dir, name))
-	if err != nil {
-		return File{}, fmt.Errorf("hashing %s: %w", name, err)
-	}
-	defer f.Close()
-	st, err := f.Stat()
-	if err != nil {
-		return File{}, fmt.Errorf("hashing %s: %w", name, err)
-	}
-	out := File{Name: name, Size: st.Size()}
-	id, known := identityOf(name, st)
-	known = known && cache != nil && Immutable(name)
-	if known {
-		if sum, ok := cache.get(id); ok {
-			out.SHA256 = sum
-			return out, nil
-		}
-	}
-	h := sha256.New()
-	n, err := io.CopyBuffer(h, &contextReader{ctx: ctx, r: f}, make([]byte, min(fetchBuffer, st.Size()+1)))
-	if err != nil {
-		return File{}, fmt.Errorf("hashing %s: %w", name, err)
-	}
-	if n != st.Size() {
-		return File{}, fmt.Errorf("hashing %s: it changed from %d to %d bytes: %w", name, st.Size(), n, base.ErrConflict)
-	}
-	h.Sum(out.SHA256[:0])
-	if known {
-		cache.put(id, out.SHA256)
-	}
-	return out, nil
+	size, k, err := digestFile(ctx, dir, name, cache, bySHA256)
+	return File{Name: name, Size: size, SHA256: k.sum}, err
 }
 
 type contextReader struct {
@@ -197,7 +178,16 @@ func Immutable(name string) bool {
 // Verify reads every file of the manifest in dir and names the first that is
 // missing, extra, or not what the manifest says (SN3).
 func Verify(ctx context.Context, dir string, m *Manifest) error {
-	files, err := HashFiles(ctx, dir, nil)
+	unhashed := map[string]bool{}
+	for i := range m.Files {
+		unhashed[m.Files[i].Name] = m.Files[i].Unhashed
+	}
+	files, err := describeFiles(ctx, dir, func(ctx context.Context, name string) (File, error) {
+		if unhashed[name] {
+			return sumFile(ctx, dir, name, nil)
+		}
+		return hashFile(ctx, dir, name, nil)
+	})
 	if err != nil {
 		return err
 	}
@@ -213,7 +203,7 @@ func Verify(ctx context.Context, dir string, m *Manifest) error {
 			return fmt.Errorf("verifying file %s: it is missing: %w", want.Name, base.ErrCorrupt)
 		case got.Size != want.Size:
 			return fmt.Errorf("verifying file %s: %d bytes, the manifest says %d: %w", want.Name, got.Size, want.Size, base.ErrCorrupt)
-		case got.SHA256 != want.SHA256:
+		case got.SHA256 != want.SHA256 || got.CRC32C != want.CRC32C:
 			return fmt.Errorf("verifying file %s: wrong content: %w", want.Name, base.ErrCorrupt)
 		}
 		delete(have, want.Name)

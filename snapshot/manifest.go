@@ -44,6 +44,10 @@ type File struct {
 	// Object is empty where it lies in none.
 	Object         string
 	Offset, Length int64
+	// Unhashed says that the file has a CRC32C instead of its SHA256. Only a replica's own
+	// snapshots have such files; see SumFiles.
+	Unhashed bool   `json:",omitempty"`
+	CRC32C   uint32 `json:",omitempty"`
 }
 
 // Limits of a manifest.
@@ -63,7 +67,9 @@ const (
 	// changelogVersion is that of a manifest with a changelog, and of no other:
 	// whoever knows only version 1 would take the files for the whole.
 	changelogVersion = 2
-	sumLen           = sha256.Size
+	// unhashedVersion is that of a manifest with unhashed files, and of no other.
+	unhashedVersion = 3
+	sumLen          = sha256.Size
 )
 
 // Encode returns the bytes of the manifest. It sorts Files.
@@ -72,7 +78,8 @@ func (m *Manifest) Encode() ([]byte, error) {
 	if err := m.validate(); err != nil {
 		return nil, fmt.Errorf("encoding manifest of %s: %w", m.Group, err)
 	}
-	b := append([]byte(manifestMagic), m.version())
+	version := m.version()
+	b := append([]byte(manifestMagic), version)
 	for _, v := range []uint64{uint64(m.Group), uint64(m.Birth), uint64(m.Incarnation), uint64(m.Epoch),
 		uint64(m.Range.Lo), uint64(m.Range.Hi), uint64(m.M), m.Index, m.Term, m.Sequence, m.ClockMs} {
 		b = binary.LittleEndian.AppendUint64(b, v)
@@ -83,7 +90,7 @@ func (m *Manifest) Encode() ([]byte, error) {
 		f := &m.Files[i]
 		b = appendText(b, f.Name)
 		b = binary.LittleEndian.AppendUint64(b, uint64(f.Size))
-		b = append(b, f.SHA256[:]...)
+		b = f.appendDigest(b, version)
 		b = appendText(b, f.Object)
 		b = binary.LittleEndian.AppendUint64(b, uint64(f.Offset))
 		b = binary.LittleEndian.AppendUint64(b, uint64(f.Length))
@@ -100,6 +107,9 @@ func (m *Manifest) version() byte {
 	if m.Changelog != nil {
 		return changelogVersion
 	}
+	if m.HasUnhashed() {
+		return unhashedVersion
+	}
 	return manifestVersion
 }
 
@@ -110,7 +120,7 @@ func appendText(b []byte, s string) []byte {
 // Decode parses and checks a manifest. Damage is base.ErrCorrupt, a version of a
 // newer build base.ErrFormatVersion.
 func Decode(raw []byte) (*Manifest, error) {
-	version, body, err := unseal("manifest", raw, manifestMagic, changelogVersion)
+	version, body, err := unseal("manifest", raw, manifestMagic, unhashedVersion)
 	if err != nil {
 		return nil, err
 	}
@@ -124,7 +134,7 @@ func Decode(raw []byte) (*Manifest, error) {
 	m.Engine = d.text()
 	// Each file takes at least this much: the count cannot make us allocate
 	// more than the manifest holds.
-	const fileMin = 2 + 8 + sha256.Size + 2 + 8 + 8
+	const fileMin = 2 + 8 + leastDigestBytes + 2 + 8 + 8
 	n := int(d.u32())
 	if n > MaxFiles || n*fileMin > len(d.b) {
 		return nil, fmt.Errorf("decoding manifest: %d files in %d bytes: %w", n, len(d.b), base.ErrCorrupt)
@@ -133,7 +143,7 @@ func Decode(raw []byte) (*Manifest, error) {
 	for i := range m.Files {
 		f := &m.Files[i]
 		f.Name, f.Size = d.text(), int64(d.u64())
-		copy(f.SHA256[:], d.take(sha256.Size))
+		d.digest(f, version)
 		f.Object, f.Offset, f.Length = d.text(), int64(d.u64()), int64(d.u64())
 	}
 	if version == changelogVersion {
@@ -143,6 +153,9 @@ func Decode(raw []byte) (*Manifest, error) {
 	}
 	if d.bad || len(d.b) != 0 {
 		return nil, fmt.Errorf("decoding manifest: lengths do not add up: %w", base.ErrCorrupt)
+	}
+	if version == unhashedVersion && !m.HasUnhashed() {
+		return nil, fmt.Errorf("decoding manifest: version %d without an unhashed file: %w", version, base.ErrCorrupt)
 	}
 	if err := m.validate(); err != nil {
 		return nil, fmt.Errorf("decoding manifest: %v: %w", err, base.ErrCorrupt)
@@ -224,6 +237,9 @@ func (m *Manifest) validate() error {
 		}
 		if f.Size < 0 || f.Offset < 0 || f.Length < 0 || len(f.Object) > MaxObjectBytes {
 			return base.Invalid("files", fmt.Sprintf("%q has an impossible size or place", f.Name))
+		}
+		if f.Unhashed && (f.Object != "" || m.Changelog != nil) {
+			return base.Invalid("files", fmt.Sprintf("%q needs its SHA-256 to be in an object store", f.Name))
 		}
 	}
 	return m.validateChangelog()

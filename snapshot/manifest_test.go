@@ -34,7 +34,11 @@ func goldens() map[string]*snapshot.Manifest {
 		Files: []snapshot.File{{Name: strings.Repeat("n", snapshot.MaxNameBytes), Size: 1<<63 - 1,
 			Object: strings.Repeat("o", snapshot.MaxObjectBytes), Offset: 1<<63 - 1, Length: 1<<63 - 1}},
 	}
+	unhashed := sampleContent().manifest()
+	unhashed.Files[0] = snapshot.File{Name: unhashed.Files[0].Name, Size: 7, Unhashed: true, CRC32C: 0x01020304}
 	return map[string]*snapshot.Manifest{
+		"unhashed": unhashed,
+
 		"full": full,
 		"edge": edge,
 		"empty": {Group: 1, Birth: 1, Range: keygroup.Range{Lo: 0, Hi: 1}, M: 1, Engine: "mem",
@@ -53,8 +57,8 @@ func mustEncode(t testing.TB, m *snapshot.Manifest) []byte {
 
 func TestGoldenManifests(t *testing.T) {
 	for name, m := range goldens() {
-		path := filepath.Join("testdata", "golden", "v1", name+".hex")
 		b := mustEncode(t, m)
+		path := filepath.Join("testdata", "golden", fmt.Sprint("v", b[4]), name+".hex")
 		if *rewrite {
 			if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 				t.Fatal(err)
@@ -103,7 +107,7 @@ func TestManifestWithAFlippedBitIsRefused(t *testing.T) {
 		for bit := range 8 * len(b) {
 			b[bit/8] ^= 1 << (bit % 8)
 			want := base.ErrCorrupt
-			if bit/8 == 4 {
+			if b[4] == 0 || b[4] > 3 {
 				want = base.ErrFormatVersion
 			}
 			if _, err := snapshot.Decode(b); !errors.Is(err, want) {
@@ -118,7 +122,7 @@ func TestManifestWithAFlippedBitIsRefused(t *testing.T) {
 func TestUnknownManifestVersionIsNotDamage(t *testing.T) {
 	b := mustEncode(t, sampleContent().manifest())
 	for v := range 256 {
-		if v == 1 || v == 2 {
+		if v >= 1 && v <= 3 {
 			continue
 		}
 		c := bytes.Clone(b)

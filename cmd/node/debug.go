@@ -144,10 +144,14 @@ func manifestView(m *snapshot.Manifest) any {
 		Object string `json:",omitempty"`
 		Offset int64  `json:",omitempty"`
 		Length int64  `json:",omitempty"`
+		CRC32C string `json:",omitempty"`
 	}
 	files := make([]fileView, len(m.Files))
 	for i, f := range m.Files {
-		files[i] = fileView{f.Name, f.Size, hex.EncodeToString(f.SHA256[:]), f.Object, f.Offset, f.Length}
+		files[i] = fileView{f.Name, f.Size, hex.EncodeToString(f.SHA256[:]), f.Object, f.Offset, f.Length, ""}
+		if f.Unhashed {
+			files[i].SHA256, files[i].CRC32C = "", fmt.Sprintf("%08x", f.CRC32C)
+		}
 	}
 	head := *m
 	head.Files, head.Changelog = nil, nil

@@ -174,8 +174,9 @@ func (n *Manager) Open(rec *meta.Shard, self meta.Replica) (_ *Replica, err erro
 	r.followerIndex = raftgroup.NewFollowerIndex(r.Ctx, r.catchUpWithLeader)
 	r.writes = proposer.New(r.propose, r.RoundTrip, r.stampEntry, r.Await, r.metrics, &n.waves)
 	err = r.Group.Start(n.opts.Transport, raftgroup.Hooks{
-		FSM:   raftfsm.NewAdapter(r.machine, raftfsm.Hooks{Snapshot: r.snapshotFSM, Restore: r.restoreFSM}),
-		Snaps: r.snaps, GiveUp: r.giveUp, Prepare: r.prepareSnapshot, Refused: r.snapshotRefused, TakeOffice: r.takeOffice, Changed: n.host.Notify, Stopped: r.stopped,
+		FSM:    raftfsm.NewAdapter(r.machine, raftfsm.Hooks{Snapshot: r.snapshotFSM, Restore: r.restoreFSM}),
+		Snaps:  raftSnapshots{r.snaps, r},
+		GiveUp: r.giveUp, Prepare: r.prepareSnapshot, Refused: r.snapshotRefused, TakeOffice: r.takeOffice, Changed: n.host.Notify, Stopped: r.stopped,
 		Applied: func() uint64 { index, _ := r.machine.Applied(); return index }, WaitApplied: r.machine.WaitApplied,
 	}, firstConfiguration(rec, self))
 	if err != nil {
@@ -251,6 +252,7 @@ func (r *Replica) openStore(rec *meta.Shard) error {
 	if r.snaps, err = snapstore.Open(r.dir, r.Logger, r.node.opts.Remover.Remove); err != nil {
 		return err
 	}
+	r.snaps.HashesLate = r.hashesLate
 	if child, err := r.startsFromParent(rec); err != nil {
 		return err
 	} else if child {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster/internal/backup"
 	"github.com/keelstate/keelstate/cluster/internal/snapstore"
 	"github.com/keelstate/keelstate/cluster/transport"
@@ -84,6 +85,26 @@ func (s *replicaSnapshot) Release() {
 	if err := s.replica.node.opts.Remover.Remove(s.dir); err != nil {
 		s.replica.Logger.Warn("removing a checkpoint", "error", err)
 	}
+}
+
+// hashesLate reports whether every release that may open this directory reads unhashed files.
+func (r *Replica) hashesLate() bool {
+	v, err := r.host.View()
+	return err == nil && v.Cluster() != nil && v.Version() >= meta.Version5
+}
+
+// raftSnapshots is the store as Raft gets it. Hashing a snapshot for a peer ends with the
+// replica, and has it scrubbed if it meets damage.
+type raftSnapshots struct {
+	*snapstore.Store
+	replica *Replica
+}
+
+// Open implements raft.SnapshotStore.
+func (s raftSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+	m, stream, err := s.OpenContext(s.replica.Ctx, id)
+	s.replica.snapshotRefused(err)
+	return m, stream, err
 }
 
 // peerFiles reads a snapshot's files from the node that sent the manifest.

@@ -15,7 +15,6 @@ import (
 	"github.com/keelstate/keelstate/internal/failpoint"
 	"github.com/keelstate/keelstate/keygroup"
 	"github.com/keelstate/keelstate/raftfsm"
-	"github.com/keelstate/keelstate/snapshot"
 )
 
 // A replica's part of a split (docs/rescale-protocols.md).
@@ -43,7 +42,7 @@ func (r *Replica) hashFiles() error {
 	dir := filepath.Join(r.snaps.Incoming(), "tmp-warm")
 	err := handover.Checkpoint(r.machine, dir)
 	if err == nil {
-		_, err = snapshot.HashFiles(r.Ctx, dir, r.snaps.Hashes)
+		_, err = r.snaps.Describe(r.Ctx, dir)
 	}
 	return errors.Join(err, os.RemoveAll(dir))
 }

@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"io"
 	"io/fs"
 	"log/slog"
 	"os"
@@ -44,6 +43,8 @@ type Store struct {
 	dir    string
 	logger *slog.Logger
 	Hashes *snapshot.HashCache
+	// HashesLate, if set, says whether a new snapshot may have unhashed files.
+	HashesLate func() bool
 	// remove takes a directory away, for good.
 	remove func(path string) error
 
@@ -60,6 +61,8 @@ type Store struct {
 		unsynced bool
 		// busy counts the fetches that run, by directory name.
 		busy map[string]int
+		// sentAs has, by snapshot, the checksum of its manifest with all files hashed.
+		sentAs map[string]string
 	}
 }
 
@@ -90,6 +93,7 @@ func Open(dir string, logger *slog.Logger, remove func(path string) error) (*Sto
 	s := &Store{dir: dir, logger: logger, Hashes: snapshot.NewHashCache(), remove: remove}
 	s.mu.readers = map[string]int{}
 	s.mu.busy = map[string]int{}
+	s.mu.sentAs = map[string]string{}
 	if err := s.MakeDirs(); err != nil {
 		return nil, err
 	}
@@ -234,37 +238,25 @@ func parseSnapMeta(raw []byte) (*snapMeta, error) {
 	return m, nil
 }
 
-// Open implements raft.SnapshotStore: the stream is the manifest. The snapshot stays until it is closed.
-func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+// pin returns a snapshot's manifest, and keeps the snapshot until release is called.
+func (s *Store) pin(id string) (meta *raft.SnapshotMeta, manifest []byte, release func(), err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	m, err := s.readMeta(id)
 	if err != nil {
-		return nil, nil, err
+		return nil, nil, nil, err
 	}
-	manifest, err := s.readManifest(m)
-	if err != nil {
-		return nil, nil, err
+	if manifest, err = s.readManifest(m); err != nil {
+		return nil, nil, nil, err
 	}
 	s.mu.readers[id]++
-	m.Raft.Size = int64(len(manifest))
-	return m.Raft, stream{bytes.NewReader(manifest), sync.OnceFunc(func() {
+	return m.Raft, manifest, sync.OnceFunc(func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if s.mu.readers[id]--; s.mu.readers[id] == 0 {
 			delete(s.mu.readers, id)
 		}
-	})}, nil
-}
-
-type stream struct {
-	io.Reader
-	release func()
-}
-
-func (s stream) Close() error {
-	s.release()
-	return nil
+	}), nil
 }
 
 func (s *Store) readManifest(m *snapMeta) ([]byte, error) {
@@ -302,12 +294,14 @@ func (s *Store) load(m *snapMeta) (*snapshot.Manifest, *raft.SnapshotMeta, strin
 
 // FilesOf finds the directory of the files of a manifest by its checksum.
 func (s *Store) FilesOf(sum string) (string, error) {
-	all, err := s.list()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	all, err := s.listLocked()
 	if err != nil {
 		return "", err
 	}
 	for _, m := range all {
-		if m.ManifestSHA256 == sum {
+		if sent, ok := s.mu.sentAs[m.Raft.ID]; m.ManifestSHA256 == sum || ok && sent == sum {
 			return filepath.Join(s.snapshots(), m.Raft.ID, "files"), nil
 		}
 	}
@@ -341,6 +335,7 @@ func (s *Store) bury() (dead []string, err error) {
 		if err := os.Rename(filepath.Join(s.snapshots(), id), dir); err != nil {
 			return dead, err
 		}
+		delete(s.mu.sentAs, id)
 		dead = append(dead, dir)
 	}
 	return dead, err
@@ -494,10 +489,18 @@ func checkSizes(dir string, m *snapshot.Manifest) error {
 	return nil
 }
 
+// Describe lists the files of a checkpoint as the manifest of a new snapshot would.
+func (s *Store) Describe(ctx context.Context, checkpoint string) ([]snapshot.File, error) {
+	if s.HashesLate != nil && s.HashesLate() {
+		return snapshot.SumFiles(ctx, checkpoint, s.Hashes)
+	}
+	return snapshot.HashFiles(ctx, checkpoint, s.Hashes)
+}
+
 // Stage hashes a checkpoint directory, writes its manifest's bytes and moves it
 // where the sink will look for it.
 func (s *Store) Stage(ctx context.Context, checkpoint string, m *snapshot.Manifest) ([]byte, error) {
-	files, err := snapshot.HashFiles(ctx, checkpoint, s.Hashes)
+	files, err := s.Describe(ctx, checkpoint)
 	if err != nil {
 		return nil, fmt.Errorf("hashing checkpoint: %w", err)
 	}

@@ -1,7 +1,7 @@
 package snapstore
 
 import (
-	"crypto/sha256"
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -82,7 +82,7 @@ func verifyFile(path string, want *snapshot.File, pace func(int64) error) error 
 	}
 	defer f.Close()
 	_ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) // a wish
-	h := sha256.New()
+	h, sum := want.Digest()
 	buf := make([]byte, 256<<10)
 	size := int64(0)
 	for {
@@ -102,7 +102,7 @@ func verifyFile(path string, want *snapshot.File, pace func(int64) error) error 
 	switch {
 	case size != want.Size:
 		return fmt.Errorf("%s has %d bytes, the manifest says %d: %w", path, size, want.Size, base.ErrCorrupt)
-	case [sha256.Size]byte(h.Sum(nil)) != want.SHA256:
+	case !bytes.Equal(h.Sum(nil), sum):
 		return fmt.Errorf("%s: its content is not what the manifest says: %w", path, base.ErrCorrupt)
 	}
 	return nil
