@@ -15,8 +15,10 @@ import (
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/engine/mem"
 	"github.com/keelstate/keelstate/engine/rocks"
+	"github.com/keelstate/keelstate/engine/state"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/testcluster"
+	"github.com/keelstate/keelstate/keygroup"
 )
 
 // guardedKit has nodes that check their files often. The key "flushed" is in their stores and
@@ -167,6 +169,27 @@ func TestAStoreThatFailsOnDeletedFilesIsBuiltAgain(t *testing.T) {
 	k.mustWrite(k.put("later", "3"))
 	k.Restart(0)
 	if k.wantBothKeys(); k.value("later") != "3" {
+		t.Error("the write that met the loss is lost")
+	}
+}
+
+// A new state's column family asks the store's directory for its free space.
+func TestAStoreThatFailsToAddAStateOnDeletedFilesIsBuiltAgain(t *testing.T) {
+	t.Parallel()
+	k := guardedKit(t, "rocks", 1, time.Hour)
+	k.takeAway(0, "groups/1/*/store-*")
+	d, _, rev, err := k.Node(0).Declare(k.ctx(), state.Declaration{Keyspace: "kit", Name: "late",
+		Kind: state.KindReducing, KeyType: keygroup.String, ValueType: keygroup.Int64, Function: "sum"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	k.sums, k.rev = d.ID, rev
+	k.mustWrite(k.add("first", 3))
+	if err := k.Fatal(0); err != nil {
+		t.Fatal(err)
+	}
+	k.Restart(0)
+	if k.wantBothKeys(); k.sum("first") != 3 {
 		t.Error("the write that met the loss is lost")
 	}
 }

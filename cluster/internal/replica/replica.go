@@ -419,6 +419,9 @@ func (r *Replica) machineFailed(err error) {
 		}
 		return
 	}
+	if isMissingPath(err) && r.stoppedByLoss() {
+		return
+	}
 	r.host.Fatal(fmt.Errorf("replica %s of %s: %w", r.Replica, r.ID, err))
 }
 

@@ -3,7 +3,9 @@ package replica
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"path/filepath"
+	"syscall"
 
 	"github.com/keelstate/keelstate/cluster/internal/datadir"
 	"github.com/keelstate/keelstate/cluster/internal/handover"
@@ -40,6 +42,11 @@ func (r *Replica) stoppedByLoss() bool {
 		r.node.opts.FilesLost()
 	}
 	return loss != nil || r.Stale()
+}
+
+// isMissingPath recognizes a loss that an engine has met outside its own files, and calls a failed disk.
+func isMissingPath(err error) bool {
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)
 }
 
 func (r *Replica) storeLoss() error {
