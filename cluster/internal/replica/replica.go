@@ -176,7 +176,8 @@ func (n *Manager) Open(rec *meta.Shard, self meta.Replica) (_ *Replica, err erro
 	err = r.Group.Start(n.opts.Transport, raftgroup.Hooks{
 		FSM:    raftfsm.NewAdapter(r.machine, raftfsm.Hooks{Snapshot: r.snapshotFSM, Restore: r.restoreFSM}),
 		Snaps:  raftSnapshots{r.snaps, r},
-		GiveUp: r.giveUp, Prepare: r.prepareSnapshot, Refused: r.snapshotRefused, TakeOffice: r.takeOffice, Changed: n.host.Notify, Stopped: r.stopped,
+		GiveUp: r.giveUp, Prepare: r.prepareSnapshot, Refused: r.snapshotRefused,
+		TakeOffice: r.takeOffice, Changed: n.host.Notify, Stopped: r.stopped,
 		Applied: func() uint64 { index, _ := r.machine.Applied(); return index }, WaitApplied: r.machine.WaitApplied,
 	}, firstConfiguration(rec, self))
 	if err != nil {
