@@ -10,6 +10,9 @@ import (
 	"github.com/keelstate/keelstate/raftfsm"
 )
 
+// restoringMs is up to what age a branch that was opened from a mark counts as a restore.
+const restoringMs = 10_000
+
 // Census counts what one state has in one shard. A mark or branch counts once per partition.
 type Census struct {
 	State           engine.FamilyID
@@ -38,6 +41,7 @@ type survey struct {
 	*raftfsm.Header
 	census       []Census
 	records      int
+	restoring    bool
 	owners       map[base.SessionID]bool // of the open branches
 	abandoned    []abandoned
 	due, pending []task
@@ -84,6 +88,7 @@ func (s *survey) note(c *Census, r branch.Record, ended func(base.SessionID) boo
 		s.abandoned = append(s.abandoned, abandoned{kept(), h.ExpireCall()})
 	default:
 		c.Branches++
+		s.restoring = s.restoring || h.Ancestry() > 1 && h.CreatedMs+restoringMs > s.ClockMs
 		s.owners[base.SessionID(h.Session)] = true
 	}
 }

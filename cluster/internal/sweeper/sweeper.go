@@ -20,6 +20,9 @@ const (
 	maxEntries = 256
 	// recordsPerRound spaces out the surveys of a shard with very many marks.
 	recordsPerRound = 10_000
+	// yieldRounds is for how long sweeps give way to a job that restores, since both read all of its
+	// state. Then they run for as many rounds, so that a job that restarts again and again cannot stop them.
+	yieldRounds = 20
 )
 
 // Shard is the replica that a Sweeper looks after.
@@ -33,8 +36,9 @@ type Shard struct {
 
 // Sweeper is ready for use as a zero value.
 type Sweeper struct {
-	last atomic.Pointer[survey]
-	rest int // rounds until the next survey
+	last  atomic.Pointer[survey]
+	rest  int // rounds until the next survey
+	cycle int // rounds until sweeps may give way again
 }
 
 // Census is that of the newest survey, in the order of the states' ids.
@@ -49,8 +53,9 @@ func (s *Sweeper) Census() []Census {
 func (s *Sweeper) Forget() { s.last.Store(nil) }
 
 // Round closes abandoned branches, sweeps the trees that are due, and spends one entry on the
-// others, so that all garbage goes in the end.
+// others, so that all garbage goes in the end. After a restore, it spends one entry on all.
 func (s *Sweeper) Round(shard Shard) error {
+	s.cycle = max(0, s.cycle-1)
 	if s.rest > 0 {
 		s.rest--
 		return nil
@@ -74,6 +79,12 @@ func (s *Sweeper) Round(shard Shard) error {
 		if err := r.close(part); err != nil {
 			return err
 		}
+	}
+	if found.restoring && s.cycle == 0 {
+		s.cycle = 2 * yieldRounds
+	}
+	if s.cycle > yieldRounds {
+		return r.sweep(slices.Concat(found.due, found.pending), 1)
 	}
 	if err := r.sweep(found.due, maxEntries); err != nil {
 		return err
@@ -107,7 +118,8 @@ func (r round) close(branches []abandoned) error {
 	return r.Write(req)
 }
 
-// sweep logs up to so many entries, for the trees that have waited longest first.
+// sweep logs up to so many entries, for the trees that have waited longest first. It stops when
+// one of them is restored from, so that the next survey sees that.
 func (r round) sweep(tasks []task, entries int) error {
 	tasks = slices.SortedStableFunc(slices.Values(tasks), func(a, b task) int { return cmp.Compare(a.SweptMs, b.SweptMs) })
 	for ; entries > 0 && len(tasks) > 0; entries-- {
@@ -124,8 +136,8 @@ func (r round) sweep(tasks []task, entries int) error {
 			return err
 		}
 		n := len(req.Mutations)
-		unfinished, err := r.unfinished(tasks[:n])
-		if err != nil {
+		unfinished, restored, err := r.unfinished(tasks[:n])
+		if err != nil || restored {
 			return err
 		}
 		tasks = tasks[n-len(unfinished):]
@@ -134,23 +146,25 @@ func (r round) sweep(tasks []task, entries int) error {
 	return nil
 }
 
-// unfinished returns the tasks whose sweep goes on.
-func (r round) unfinished(tasks []task) ([]task, error) {
+// unfinished returns the tasks whose sweep goes on, unless one of them has been restored from.
+func (r round) unfinished(tasks []task) (out []task, restored bool, err error) {
 	v, err := r.Machine.View()
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	defer v.Close()
-	var out []task
 	for _, t := range tasks {
 		now, err := t.Partition.Backlog(v.Engine(), t.Tree)
 		if err != nil {
-			return nil, err
+			return nil, false, err
+		}
+		if now != nil && now.Opens > t.Opens {
+			return nil, true, nil
 		}
 		if now != nil && now.Running {
 			now.Left = entryBytes // the estimate may be too low
 			out = append(out, task{t.Partition, now})
 		}
 	}
-	return out, nil
+	return out, false, nil
 }

@@ -25,7 +25,8 @@ type kit struct {
 	index, clockMs uint64
 	sequences      map[base.SessionID]uint64
 	ended          map[base.SessionID]bool
-	refusal        error // of the sweeper's writes
+	refusal        error  // of the sweeper's writes
+	afterEntry     func() // runs once, after the sweeper's next write
 }
 
 func newKit(t *testing.T) *kit {
@@ -86,6 +87,10 @@ func (k *kit) round() (entries int, err error) {
 			return k.refusal
 		}
 		entries++
+		if then := k.afterEntry; then != nil {
+			k.afterEntry = nil
+			defer then()
+		}
 		return k.write(req)
 	}})
 	return entries, err
@@ -108,9 +113,14 @@ func (k *kit) settle() (rounds []int) {
 // put writes rows of 1 KiB to the branch b.
 func (k *kit) put(key string, rows int) {
 	k.t.Helper()
+	k.putFrom(key, 0, rows)
+}
+
+func (k *kit) putFrom(key string, first, rows int) {
+	k.t.Helper()
 	entries := make([]state.Entry, rows)
 	for i := range entries {
-		entries[i] = state.Entry{UserKey: fmt.Append(nil, i), Value: fmt.Appendf(nil, "%1024d", k.index)}
+		entries[i] = state.Entry{UserKey: fmt.Append(nil, first+i), Value: fmt.Appendf(nil, "%1024d", k.index)}
 	}
 	k.call(1, key, branch.Call{Action: branch.Write, Branch: "b"}, entries...)
 }

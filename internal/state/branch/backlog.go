@@ -19,6 +19,8 @@ type Backlog struct {
 	KeptBytes, SweptMs uint64
 	// Left estimates the budget that ends the sweep.
 	Left uint64
+	// Opens counts the branches that were opened from marks, and that no finished sweep has seen.
+	Opens uint64
 	// Pending says that a sweep may find something, Due that it should not wait, and Running
 	// that it has begun.
 	Pending, Due, Running bool
@@ -27,9 +29,9 @@ type Backlog struct {
 func (t *tree) backlog() *Backlog {
 	b := &Backlog{Tree: t.number, Garbage: t.debt(), KeptBytes: t.last.keptBytes, SweptMs: t.sweptMs, Running: t.sweep != nil}
 	b.Left = b.KeptBytes + b.Garbage
-	opens := t.opens
+	b.Opens = t.opens
 	if s := t.sweep; s != nil {
-		opens += s.opens
+		b.Opens += s.opens
 		b.Left -= min(b.Left, s.found.keptBytes+s.found.freedBytes)
 	}
 	// A sweep reads the whole tree, so it waits until just before writers would have to help.
@@ -37,8 +39,8 @@ func (t *tree) backlog() *Backlog {
 	if t.growing() {
 		share = b.KeptBytes
 	}
-	b.Pending = b.Garbage > 0 || opens > 0 || b.Running
-	b.Due = b.Garbage >= max(share, dueBytes) || opens >= dueOpens
+	b.Pending = b.Garbage > 0 || b.Opens > 0 || b.Running
+	b.Due = b.Garbage >= max(share, dueBytes) || b.Opens >= dueOpens
 	return b
 }
 
