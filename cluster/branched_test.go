@@ -71,6 +71,40 @@ func TestCopyingAMarkWaitsForTheUpgrade(t *testing.T) {
 	})
 }
 
+func TestPlannedSweepsWaitForTheUpgrade(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		k := newUpgradeKit(t, 0, 0, 4)
+		id := k.declareBranched()
+		write := branchCall(id, branch.Call{Action: branch.Write, Branch: "b"})
+		write.Entries = []state.Entry{{UserKey: []byte("k"), Value: make([]byte, 100<<10)}}
+		k.mustWrite(branchCall(id, branch.Call{Action: branch.Open, Branch: "b"}), write)
+		litterAndAwait := func(writes uint64, prepared bool) {
+			k.mustWrite(branchCall(id, branch.Call{Action: branch.Mark, Branch: "b", Mark: "m", Number: writes}),
+				write, branchCall(id, branch.Call{Action: branch.Release, Mark: "m"}))
+			k.Eventually("all replicas have swept", func() error {
+				for _, i := range k.Running() {
+					trees, err := k.Node(i).BranchedTrees(1, id)
+					if err != nil || len(trees) != 1 || trees[0].Pending || trees[0].Prepared != prepared ||
+						trees[0].KeptBytes>>10 != 100 {
+						return fmt.Errorf("node %d has %+v: %w", i, trees, err)
+					}
+				}
+				return nil
+			})
+		}
+		litterAndAwait(1, false)
+		k.restartWith(2, 0)
+		k.Eventually("the upgrade is finalized", func() error { return k.finalize() })
+		k.Eventually("the tree is prepared", func() error {
+			if trees, err := k.Node(2).BranchedTrees(1, id); err != nil || len(trees) != 1 || !trees[0].Prepared {
+				return fmt.Errorf("%+v: %w", trees, err)
+			}
+			return nil
+		})
+		litterAndAwait(2, true)
+	})
+}
+
 func TestNearlyFullDiskRefusesOnlyNewRows(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		var free atomic.Uint64

@@ -21,6 +21,7 @@ import (
 	"github.com/keelstate/keelstate/cluster/internal/system"
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/state/branch"
 	"github.com/keelstate/keelstate/raftfsm"
 )
 
@@ -33,6 +34,26 @@ func (n *Node) ShardSessions(g base.GroupID) (sessions int, forgotten base.Revis
 	}
 	h := r.Machine().Header()
 	return int(h.Sessions), h.Forgotten, nil
+}
+
+// BranchedTrees lists the trees of a branched state in a node's replica.
+func (n *Node) BranchedTrees(g base.GroupID, id engine.FamilyID) (trees []branch.Backlog, err error) {
+	r, err := n.replicaOf(g)
+	if err != nil {
+		return nil, err
+	}
+	v, err := r.Machine().View()
+	if err != nil {
+		return nil, err
+	}
+	defer v.Close()
+	err = v.Layout().WalkBranched(v.Engine(), id, v.Range, func(r branch.Record) bool {
+		if r.Tree != nil {
+			trees = append(trees, *r.Tree)
+		}
+		return true
+	})
+	return trees, err
 }
 
 // ProposeAs proposes one write at this leader as if its copy of the metadata

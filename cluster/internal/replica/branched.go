@@ -3,6 +3,7 @@ package replica
 import (
 	"sync/atomic"
 
+	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster/internal/sweeper"
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/internal/base"
@@ -53,8 +54,10 @@ func (r *Replica) checkBranched() {
 	}
 	r.Spawn(func() {
 		defer r.sweeping.running.Store(false)
+		v, err := r.host.View()
+		plans := err == nil && v.RequireVersion(meta.Version5, "planning sweeps") == nil
 		if err := r.sweeping.Round(sweeper.Shard{Machine: r.machine, Write: r.WriteOwn,
-			Ended: r.sessionEnded}); err != nil {
+			Ended: r.sessionEnded, Plans: plans}); err != nil {
 			r.Logger.Debug("sweeping branched state", "error", r.Suspect(err))
 		}
 	})

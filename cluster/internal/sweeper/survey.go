@@ -30,8 +30,8 @@ type task struct {
 	*branch.Backlog
 }
 
-// abandoned is a branch to close.
-type abandoned struct {
+// errand is a call that reads no rows.
+type errand struct {
 	branch.Partition
 	call branch.Call
 }
@@ -43,19 +43,20 @@ type survey struct {
 	records      int
 	restoring    bool
 	owners       map[base.SessionID]bool // of the open branches
-	abandoned    []abandoned
+	plans        bool
+	errands      []errand
 	due, pending []task
 }
 
-func takeSurvey(v *raftfsm.ReadView, ended func(base.SessionID) bool) (*survey, error) {
-	s := &survey{Header: v.Header, owners: map[base.SessionID]bool{}}
+func takeSurvey(v *raftfsm.ReadView, shard Shard) (*survey, error) {
+	s := &survey{Header: v.Header, plans: shard.Plans, owners: map[base.SessionID]bool{}}
 	for _, d := range v.Declarations() {
 		if d.Kind != state.KindBranched {
 			continue
 		}
 		c := Census{State: d.ID, Keyspace: d.Keyspace, Name: d.Name}
 		err := v.Layout().WalkBranched(v.Engine(), d.ID, v.Range, func(r branch.Record) bool {
-			s.note(&c, r, ended)
+			s.note(&c, r, shard.Ended)
 			return true
 		})
 		if err != nil {
@@ -74,6 +75,9 @@ func (s *survey) note(c *Census, r branch.Record, ended func(base.SessionID) boo
 	switch h := r.Holder; {
 	case h == nil:
 		c.GarbageBytes += r.Tree.Garbage
+		if s.plans && !r.Tree.Prepared {
+			s.errands = append(s.errands, errand{kept(), r.Tree.PrepareCall()})
+		}
 		if r.Tree.Due {
 			s.due = append(s.due, task{kept(), r.Tree})
 		} else if r.Tree.Pending {
@@ -85,7 +89,7 @@ func (s *survey) note(c *Census, r branch.Record, ended func(base.SessionID) boo
 			c.OldestMark = h
 		}
 	case h.Incarnation != uint64(s.Incarnation) || ended(base.SessionID(h.Session)):
-		s.abandoned = append(s.abandoned, abandoned{kept(), h.ExpireCall()})
+		s.errands = append(s.errands, errand{kept(), h.ExpireCall()})
 	default:
 		c.Branches++
 		s.restoring = s.restoring || h.Ancestry() > 1 && h.CreatedMs+restoringMs > s.ClockMs
@@ -94,17 +98,18 @@ func (s *survey) note(c *Census, r branch.Record, ended func(base.SessionID) boo
 }
 
 // holds reports whether a new survey would find the same, and nothing to do.
-func (s *survey) holds(now *raftfsm.Header, ended func(base.SessionID) bool) bool {
-	if len(s.abandoned)+len(s.due)+len(s.pending) > 0 || len(s.census) != Count(now) || now.Dropped != s.Dropped ||
+func (s *survey) holds(shard Shard) bool {
+	now := shard.Machine.Header()
+	if len(s.errands)+len(s.due)+len(s.pending) > 0 || len(s.census) != Count(now) || now.Dropped != s.Dropped ||
 		now.Sequence != s.Sequence || now.Epoch != s.Epoch || now.Incarnation != s.Incarnation {
 		return false
 	}
 	for id := range s.owners {
-		if ended(id) {
+		if shard.Ended(id) {
 			return false
 		}
 	}
-	return true
+	return shard.Plans == s.plans
 }
 
 // Count returns how many branched states a shard has.

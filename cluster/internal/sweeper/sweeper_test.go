@@ -25,6 +25,7 @@ type kit struct {
 	index, clockMs uint64
 	sequences      map[base.SessionID]uint64
 	ended          map[base.SessionID]bool
+	plans          bool
 	refusal        error  // of the sweeper's writes
 	afterEntry     func() // runs once, after the sweeper's next write
 }
@@ -82,7 +83,8 @@ func (k *kit) call(session base.SessionID, key string, call branch.Call, rows ..
 
 // round returns the number of entries that it logs.
 func (k *kit) round() (entries int, err error) {
-	err = k.Round(Shard{Machine: k.machine, Ended: func(id base.SessionID) bool { return k.ended[id] }, Write: func(req *raftfsm.Request) error {
+	ended := func(id base.SessionID) bool { return k.ended[id] }
+	err = k.Round(Shard{Machine: k.machine, Plans: k.plans, Ended: ended, Write: func(req *raftfsm.Request) error {
 		if k.refusal != nil {
 			return k.refusal
 		}

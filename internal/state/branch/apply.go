@@ -42,10 +42,13 @@ func (p Partition) Apply(tx *engine.Txn, c *Call, rows []Row, st Stamp) error {
 		return x.mark(c)
 	case Copy:
 		return x.copy(c)
-	case Sweep:
+	case Sweep, Collect:
 		t, err := p.tree(tx, c.Number)
 		if err != nil || t == nil {
 			return err
+		}
+		if c.Action == Collect {
+			return x.followPlan(t, c.Plan)
 		}
 		return x.sweepAndSave(t, c.Budget)
 	}
@@ -152,7 +155,7 @@ func (x *change) write(c *Call, rows []Row) error {
 	}
 	space, at := x.rows(h.tree), h.path.newest()
 	var key, value []byte
-	var written, deleted uint64
+	var written, garbage uint64
 	for _, r := range rows {
 		var flags byte
 		if r.Absent {
@@ -165,17 +168,19 @@ func (x *change) write(c *Call, rows []Row) error {
 		written += size
 		if r.Absent { // what it hides is not read, so take that for an average row
 			size = max(size, t.last.keptBytes/max(t.last.keptRows, 1))
-			deleted += size
+		}
+		if r.Absent || t.unmarked {
+			garbage += size
 		}
 		h.changed += size
 	}
 	h.Writes += uint64(len(rows))
 	x.saveHolder(h)
-	t.garbage += deleted
+	t.garbage += garbage
 	if t.overdue() {
 		return x.sweepAndSave(t, writersShare*written)
 	}
-	if deleted > 0 {
+	if garbage > 0 {
 		x.saveTree(t)
 	}
 	return nil
@@ -200,7 +205,21 @@ func (x *change) mark(c *Call) error {
 	}
 	last.step++
 	x.saveHolder(h)
-	return nil
+	return x.noteMarked(h)
+}
+
+// noteMarked stops counting writes as garbage when the tree's only branch has a new mark.
+func (x *change) noteMarked(h *Holder) error {
+	t, err := x.treeOf(x.tx, h)
+	if err != nil || !t.unmarked {
+		return err
+	}
+	holders, _, err := x.holders(x.tx, t.number)
+	if err == nil && !slices.ContainsFunc(holders, func(o *Holder) bool { return !o.IsMark && o.ID != h.ID }) {
+		t.unmarked = false
+		x.saveTree(t)
+	}
+	return err
 }
 
 // copy gives the new mark the path of its origin, so that releasing either leaves no garbage.
@@ -237,8 +256,17 @@ func (x *change) remove(c *Call) error {
 		return err
 	}
 	t.garbage += readOnlyBy(h, others)
+	t.unmarked = t.unmarked || t.round > 0 && wasNewestMark(h, others)
 	x.saveTree(t)
 	return nil
+}
+
+// wasNewestMark reports whether a branch descends from h, with no mark between the two.
+func wasNewestMark(h *Holder, others []*Holder) bool {
+	return slices.ContainsFunc(others, func(b *Holder) bool {
+		between := func(m *Holder) bool { return m.IsMark && m.descendsFrom(h) && b.descendsFrom(m) }
+		return !b.IsMark && b.descendsFrom(h) && !slices.ContainsFunc(others, between)
+	})
 }
 
 // readOnlyBy estimates the bytes that no other holder reads: what was replaced between h and
@@ -247,9 +275,9 @@ func readOnlyBy(h *Holder, others []*Holder) uint64 {
 	least := h.changed
 	for _, o := range others {
 		switch {
-		case o.path.sees(h.path.newest()):
+		case o.descendsFrom(h):
 			least = min(least, o.changed-h.changed)
-		case h.path.sees(o.path.newest()):
+		case h.descendsFrom(o):
 			least = min(least, h.changed-o.changed)
 		}
 	}

@@ -41,7 +41,7 @@ func TestRefusalsNameTheCause(t *testing.T) {
 		{Call{Action: Mark, Branch: "b", Mark: "n", Number: 3}, base.ErrPrecondition, "branch.writes", "2 writes, not 3"},
 		{Call{Action: Mark, Branch: "b", Number: 2}, base.ErrInvalid, "branch.mark", "ASCII"},
 		{Call{Action: Release, Branch: "b"}, base.ErrInvalid, "branch.branch", "no such field"},
-		{Call{Action: Copy + 1}, base.ErrInvalid, "branch", "unknown"},
+		{Call{Action: Collect + 1}, base.ErrInvalid, "branch", "unknown"},
 	} {
 		wantRefusal(t, b.try(c.call), c.cause, c.field, c.hint)
 	}

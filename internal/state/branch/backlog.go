@@ -24,12 +24,14 @@ type Backlog struct {
 	// Pending says that a sweep may find something, Due that it should not wait, and Running
 	// that it has begun.
 	Pending, Due, Running bool
+	// Prepared says that the tree's sweeps can be planned.
+	Prepared bool
 }
 
 func (t *tree) backlog() *Backlog {
 	b := &Backlog{Tree: t.number, Garbage: t.debt(), KeptBytes: t.last.keptBytes, SweptMs: t.sweptMs, Running: t.sweep != nil}
 	b.Left = b.KeptBytes + b.Garbage
-	b.Opens = t.opens
+	b.Opens, b.Prepared = t.opens, t.round > 0
 	if s := t.sweep; s != nil {
 		b.Opens += s.opens
 		b.Left -= min(b.Left, s.found.keptBytes+s.found.freedBytes)
@@ -57,6 +59,9 @@ func (p Partition) Backlog(r engine.Reader, number uint64) (*Backlog, error) {
 func (b *Backlog) SweepCall(budget uint64) Call {
 	return Call{Action: Sweep, Number: b.Tree, Budget: budget}
 }
+
+// PrepareCall returns the call that prepares the tree for plans. It needs cluster version 5.
+func (b *Backlog) PrepareCall() Call { return Call{Action: Collect, Number: b.Tree} }
 
 // ExpireCall returns the call that closes a branch whose session or incarnation has ended.
 func (h *Holder) ExpireCall() Call {

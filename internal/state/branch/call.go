@@ -13,7 +13,7 @@ import (
 // Action is what a Call does. The numbers are part of the format.
 type Action uint8
 
-// The actions. Only a leader proposes Expire and Sweep.
+// The actions. Only a leader proposes Expire, Sweep and Collect.
 const (
 	Open    Action = 1 // create Branch from Mark, or empty
 	Write   Action = 2 // put and delete rows on Branch
@@ -23,6 +23,7 @@ const (
 	Expire  Action = 6 // remove Branch, if it has Number, whoever owns it
 	Sweep   Action = 7 // collect about Budget bytes of the tree that has Number
 	Copy    Action = 8 // create Mark from the mark that Branch names; from cluster version 5
+	Collect Action = 9 // carry out Plan in the tree that has Number; from cluster version 5
 )
 
 // Limits. All replicas must refuse the same calls, so they are part of the format.
@@ -40,13 +41,18 @@ type Call struct {
 	Action              Action
 	Branch, Mark, Label string
 	Number, Budget      uint64
+	// Plan is what PlanSweep has encoded.
+	Plan string
 }
 
 // Append appends the encoded call.
 func (c *Call) Append(dst []byte) []byte {
 	dst = append(dst, callVersion|byte(c.Action))
 	dst = appendText(appendText(appendText(dst, c.Branch), c.Mark), c.Label)
-	return appendNumbers(dst, c.Number, c.Budget)
+	if dst = appendNumbers(dst, c.Number, c.Budget); c.Action == Collect {
+		dst = appendText(dst, c.Plan)
+	}
+	return dst
 }
 
 // ActionOf returns the action of an encoded call, or 0.
@@ -60,11 +66,16 @@ func ActionOf(call []byte) Action {
 // ParseCall reads and checks an encoded call. Its errors are base.ErrInvalid.
 func ParseCall(b []byte) (Call, error) {
 	c := Call{Action: ActionOf(b)}
-	if c.Action < Open || c.Action > Copy {
+	if c.Action < Open || c.Action > Collect {
 		return c, base.Invalid("branch", "unknown call")
 	}
 	r := reader{b: b[1:]}
 	c.Branch, c.Mark, c.Label, c.Number, c.Budget = r.text(), r.text(), r.text(), r.number(), r.number()
+	if c.Action == Collect {
+		if c.Plan = r.text(); c.Plan != "" && parsePlan(c.Plan) == nil {
+			r.fail()
+		}
+	}
 	if !r.whole() {
 		return c, base.Invalid("branch", "the call is malformed")
 	}
@@ -78,7 +89,7 @@ func (c *Call) check() error {
 		if err := checkID("branch.origin", c.Branch); err != nil {
 			return err
 		}
-	} else if a != Release && a != Sweep {
+	} else if a != Release && a != Sweep && a != Collect {
 		if err := checkID("branch.branch", c.Branch); err != nil {
 			return err
 		}
@@ -97,7 +108,7 @@ func (c *Call) check() error {
 		return base.Invalid("branch.label", unused)
 	case len(c.Label) > MaxLabelBytes || !utf8.ValidString(c.Label):
 		return base.Invalid("branch.label", fmt.Sprintf("use at most %d bytes of UTF-8", MaxLabelBytes))
-	case c.Number != 0 && a != Mark && a != Expire && a != Sweep, c.Budget != 0 && a != Sweep:
+	case c.Number != 0 && a != Mark && a != Expire && a != Sweep && a != Collect, c.Budget != 0 && a != Sweep:
 		return base.Invalid("branch.writes", unused)
 	}
 	return nil

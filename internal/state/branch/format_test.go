@@ -30,13 +30,18 @@ var goldenCalls = []struct {
 }
 
 // golden returns the text of the golden file, and the store that it describes.
-func golden(t testing.TB) (string, *bench) {
+func golden(t testing.TB, more ...func(*bench) Call) (string, *bench) {
 	var out strings.Builder
 	b := newBench(t)
 	b.stamp.Sequence, b.stamp.Incarnation = 299, 2
 	for _, c := range goldenCalls {
 		fmt.Fprintf(&out, "call %x\n", c.call.Append(nil))
 		b.do(c.call, c.rows...)
+	}
+	for _, next := range more {
+		c := next(b)
+		fmt.Fprintf(&out, "call %x\n", c.Append(nil))
+		b.do(c)
 	}
 	it := b.tx.Scan(b.Family, nil, nil, engine.ScanOptions{})
 	defer it.Close()
@@ -46,14 +51,25 @@ func golden(t testing.TB) (string, *bench) {
 	return out.String(), b
 }
 
+// goldenPlans prepare the tree, end its sweep, and begin another.
+var goldenPlans = []func(*bench) Call{
+	func(*bench) Call { return Call{Action: Collect, Number: 300} },
+	func(b *bench) Call { return b.plan(300, wholeTree) },
+	func(*bench) Call { return Call{Action: Release, Mark: "m1"} },
+	func(b *bench) Call { return b.plan(300, PlanLimits{Budget: 1 << 20, Bytes: 1}) },
+}
+
 func TestGoldenCallsAndEntries(t *testing.T) {
-	const file = "testdata/golden/v1/branched.txt"
-	got, b := golden(t)
-	if *rewrite {
-		b.must(os.WriteFile(file, []byte(got), 0o600))
-	}
-	if want, err := os.ReadFile(file); err != nil || got != string(want) {
-		t.Errorf("encoded as\n%s%v", got, err)
+	for file, more := range map[string][]func(*bench) Call{
+		"testdata/golden/v1/branched.txt": nil, "testdata/golden/v2/planned.txt": goldenPlans,
+	} {
+		got, b := golden(t, more...)
+		if *rewrite {
+			b.must(os.WriteFile(file, []byte(got), 0o600))
+		}
+		if want, err := os.ReadFile(file); err != nil || got != string(want) {
+			t.Errorf("%s is encoded as\n%s%v", file, got, err)
+		}
 	}
 }
 
@@ -71,20 +87,32 @@ func FuzzCall(f *testing.F) {
 	for _, c := range goldenCalls {
 		f.Add(c.call.Append(nil))
 	}
+	_, planned := golden(f)
+	for _, next := range goldenPlans {
+		c := next(planned)
+		f.Add(c.Append(nil))
+		planned.do(c)
+	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if c, err := ParseCall(b); err == nil && !bytes.Equal(c.Append(nil), b) {
+		c, err := ParseCall(b)
+		if err == nil && !bytes.Equal(c.Append(nil), b) {
 			t.Fatalf("%x encodes again as %x", b, c.Append(nil))
+		}
+		if err == nil && c.Plan != "" && string(parsePlan(c.Plan).append(nil)) != c.Plan {
+			t.Fatalf("the plan %x is read as %+v", c.Plan, parsePlan(c.Plan))
 		}
 	})
 }
 
 func FuzzRecord(f *testing.F) {
-	_, b := golden(f)
-	it := b.tx.Scan(b.Family, nil, []byte{b.Group[0], tagRows}, engine.ScanOptions{})
-	for it.Next() {
-		f.Add(bytes.Clone(b.suffix(it.Key())), bytes.Clone(it.Value()))
+	for _, more := range [][]func(*bench) Call{nil, goldenPlans} {
+		_, b := golden(f, more...)
+		it := b.tx.Scan(b.Family, nil, []byte{b.Group[0], tagRows}, engine.ScanOptions{})
+		for it.Next() {
+			f.Add(bytes.Clone(b.suffix(it.Key())), bytes.Clone(it.Value()))
+		}
+		it.Close()
 	}
-	it.Close()
 	f.Fuzz(func(t *testing.T, suffix, value []byte) {
 		if h, err := parseHolder(suffix, value); err == nil {
 			if !bytes.Equal(h.append(nil), value[engine.HeaderLen:]) || !h.path.sees(h.path.newest()) {

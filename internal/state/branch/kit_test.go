@@ -104,6 +104,19 @@ func (b *bench) sweepWhile(wanted func(*Backlog) bool) {
 	}
 }
 
+func (b *bench) prepare() {
+	_, trees := b.records()
+	for _, t := range trees {
+		b.do(t.PrepareCall())
+	}
+}
+
+func (b *bench) plan(tree uint64, limits PlanLimits) Call {
+	c, _, err := b.PlanSweep(b.tx, tree, limits)
+	b.must(err)
+	return c
+}
+
 func pending(b *Backlog) bool { return b.Pending }
 func due(b *Backlog) bool     { return b.Due }
 

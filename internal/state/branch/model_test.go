@@ -25,12 +25,16 @@ type history struct {
 	*bench
 	random     *rand.Rand
 	live, gone []*fullCopy
+	plans      []Call // made earlier; nil if the leader makes none
 }
 
 func (h *history) step(n int) {
 	id := fmt.Sprint("h", n)
 	if len(h.live) == 0 || h.random.IntN(100) == 0 {
 		h.open(id, "")
+		if h.plans != nil {
+			h.prepare()
+		}
 		h.live = append(h.live, &fullCopy{branch: id, rows: map[string]string{}})
 		return
 	}
@@ -53,10 +57,24 @@ func (h *history) step(n int) {
 		h.drop(i)
 	case op == 15:
 		h.commit()
+	case h.plans != nil && h.random.IntN(8) > 0:
+		h.planOrCollect()
 	default: // a part of a sweep, so that other calls come in between
 		_, trees := h.records()
 		h.do(trees[h.random.IntN(len(trees))].SweepCall(h.random.Uint64N(400)))
 	}
+}
+
+// planOrCollect applies plans late, out of order and more than once.
+func (h *history) planOrCollect() {
+	if n := len(h.plans); n > 0 && h.random.IntN(2) == 0 {
+		h.do(h.plans[n-1])
+		h.do(h.plans[h.random.IntN(n)])
+		return
+	}
+	_, trees := h.records()
+	limits := PlanLimits{Budget: h.random.Uint64N(1000), Bytes: h.random.IntN(300)}
+	h.plans = append(h.plans, h.plan(trees[h.random.IntN(len(trees))].Tree, limits))
 }
 
 func (h *history) change(c *fullCopy, value string) {
@@ -143,9 +161,12 @@ func (h *history) settle() {
 }
 
 func TestBranchesAndMarksEqualFullCopies(t *testing.T) {
-	for seed := range uint64(60) {
+	for seed := range uint64(120) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			h := &history{bench: newBench(t), random: rand.New(rand.NewPCG(seed, 0))}
+			if seed >= 60 {
+				h.plans = []Call{}
+			}
 			for n := range 300 {
 				h.step(n)
 				if n%50 == 49 {

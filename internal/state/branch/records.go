@@ -11,6 +11,8 @@ import (
 
 const (
 	recordVersion = 1
+	// plannedVersion is that of a tree with a round.
+	plannedVersion = 2
 	// codec is the codec version in every value header.
 	codec = 1
 )
@@ -38,6 +40,8 @@ func (h *Holder) Changed() uint64 { return h.changed }
 // Ancestry is the number of spans that the holder's path has.
 func (h *Holder) Ancestry() int { return len(h.path) }
 
+func (h *Holder) descendsFrom(o *Holder) bool { return h.path.sees(o.path.newest()) }
+
 func (h *Holder) append(dst []byte) []byte {
 	dst = appendNumbers(append(dst, recordVersion), h.tree, h.CreatedMs, h.Writes, h.changed, h.Session, h.Incarnation, uint64(len(h.path)))
 	for _, s := range h.path {
@@ -54,25 +58,25 @@ func (r *reader) version() version {
 	return version{branch, uint32(step)}
 }
 
-// openRecord checks the header and the version of a stored record.
-func openRecord(value []byte) (*reader, error) {
+// openRecord checks the header of a stored record, and that its version is at most newest.
+func openRecord(value []byte, newest byte) (r *reader, version byte, err error) {
 	_, b, err := engine.ParseHeader(value)
 	switch {
 	case err != nil:
-		return nil, err
+		return nil, 0, err
 	case len(b) == 0:
-		return nil, errRecord
-	case b[0] != recordVersion:
-		return nil, fmt.Errorf("reading version %d of a record of branched state: %w", b[0], base.ErrFormatVersion)
+		return nil, 0, errRecord
+	case b[0] < recordVersion || b[0] > newest:
+		return nil, 0, fmt.Errorf("reading version %d of a record of branched state: %w", b[0], base.ErrFormatVersion)
 	}
-	return &reader{b: b[1:]}, nil
+	return &reader{b: b[1:]}, b[0], nil
 }
 
 var errRecord = fmt.Errorf("reading a record of branched state: %w", base.ErrCorrupt)
 
 // parseHolder reads a record; suffix is its engine key after the partition's name.
 func parseHolder(suffix, value []byte) (*Holder, error) {
-	r, err := openRecord(value)
+	r, _, err := openRecord(value, recordVersion)
 	if err != nil {
 		return nil, err
 	}
@@ -107,6 +111,12 @@ type tree struct {
 	// and opens counts the branches that were opened since then.
 	garbage, opens uint64
 	sweep          *sweep // nil between sweeps
+	// round tells the sweeps apart, so that a plan applies only to its own. It is 0 until a
+	// leader first plans one.
+	round uint64
+	// unmarked says that a branch may read older rows that no mark reads, so that its writes leave
+	// garbage at once. Only a tree with a round has it.
+	unmarked bool
 }
 
 // tally counts the rows of a sweep.
@@ -126,12 +136,7 @@ func (t tally) append(dst []byte) []byte {
 
 func (r *reader) tally() tally { return tally{r.number(), r.number(), r.number()} }
 
-func (t *tree) append(dst []byte) []byte {
-	dst = appendNumbers(t.last.append(append(dst, recordVersion)), t.sweptMs, t.garbage, t.opens)
-	s := t.sweep
-	if s == nil {
-		return dst
-	}
+func (s *sweep) append(dst []byte) []byte {
 	dst = appendText(s.found.append(appendNumbers(dst, s.garbage, s.opens)), s.next)
 	dst = appendNumbers(dst, uint64(len(s.gaps)))
 	for _, g := range s.gaps {
@@ -140,20 +145,44 @@ func (t *tree) append(dst []byte) []byte {
 	return dst
 }
 
+func (r *reader) sweep() *sweep {
+	s := &sweep{garbage: r.number(), opens: r.number(), found: r.tally(), next: r.text()}
+	for range r.count() {
+		s.gaps = append(s.gaps, gap{after: r.version(), before: r.number()})
+	}
+	return s
+}
+
+func (t *tree) append(dst []byte) []byte {
+	if t.round == 0 {
+		dst = append(dst, recordVersion)
+	} else {
+		dst = appendFlag(appendNumbers(append(dst, plannedVersion), t.round), t.unmarked)
+	}
+	dst = appendNumbers(t.last.append(dst), t.sweptMs, t.garbage, t.opens)
+	if t.sweep == nil {
+		return dst
+	}
+	return t.sweep.append(dst)
+}
+
 func parseTree(suffix, value []byte) (*tree, error) {
-	r, err := openRecord(value)
+	r, version, err := openRecord(value, plannedVersion)
 	if err != nil {
 		return nil, err
 	}
 	if len(suffix) != 1+8 {
 		return nil, errRecord
 	}
-	t := &tree{number: binary.BigEndian.Uint64(suffix[1:]), last: r.tally(), sweptMs: r.number(), garbage: r.number(), opens: r.number()}
-	if len(r.b) > 0 {
-		t.sweep = &sweep{garbage: r.number(), opens: r.number(), found: r.tally(), next: r.text()}
-		for range r.count() {
-			t.sweep.gaps = append(t.sweep.gaps, gap{after: r.version(), before: r.number()})
+	t := &tree{number: binary.BigEndian.Uint64(suffix[1:])}
+	if version == plannedVersion {
+		if t.round, t.unmarked = r.number(), r.flag(); t.round == 0 {
+			return nil, errRecord
 		}
+	}
+	t.last, t.sweptMs, t.garbage, t.opens = r.tally(), r.number(), r.number(), r.number()
+	if len(r.b) > 0 {
+		t.sweep = r.sweep()
 	}
 	if !r.whole() {
 		return nil, errRecord

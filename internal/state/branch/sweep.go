@@ -35,6 +35,9 @@ func (t *tree) overdue() bool {
 	if t.growing() {
 		share = t.last.keptBytes
 	}
+	if t.round > 0 { // a leader that plans needs time, and costs less than the writers of all replicas
+		share *= 2
+	}
 	return t.debt() >= max(overdueBytes, share)
 }
 
@@ -44,20 +47,44 @@ func (x *change) sweepAndSave(t *tree, budget uint64) error {
 	if err != nil {
 		return err
 	}
+	s := t.nextSweep(holders)
+	var spent uint64
+	ended, err := x.sweepRows(x.tx, t.number, holders, s, func(key []byte, rows []stored) bool {
+		for _, r := range rows {
+			if spent += r.cost(holders); r.reader == nil {
+				x.tx.Delete(x.Family, appendVersion(key, r.version))
+			}
+		}
+		return spent < budget
+	})
+	if err == nil {
+		x.advance(t, holders, s, ended)
+	}
+	return err
+}
+
+// nextSweep returns the running sweep, or a new one.
+func (t *tree) nextSweep(holders []*Holder) *sweep {
+	if t.sweep != nil {
+		return t.sweep
+	}
+	return &sweep{garbage: t.garbage, opens: t.opens, gaps: unseenGaps(holders)}
+}
+
+// advance saves how far the tree's sweep has come.
+func (x *change) advance(t *tree, holders []*Holder, s *sweep, ended bool) {
 	if t.sweep == nil {
-		t.sweep = &sweep{garbage: t.garbage, opens: t.opens, gaps: unseenGaps(holders)}
-		t.garbage, t.opens = 0, 0
+		t.garbage -= min(t.garbage, s.garbage)
+		t.opens -= min(t.opens, s.opens)
 	}
-	ended, err := x.sweepRows(t, holders, budget)
-	if err != nil {
-		return err
-	}
-	if ended {
-		x.shorten(holders, t.sweep.gaps)
-		t.last, t.sweptMs, t.sweep = t.sweep.found, x.st.ClockMs, nil
+	if t.sweep = s; ended {
+		x.shorten(holders, s.gaps)
+		t.last, t.sweptMs, t.sweep = s.found, x.st.ClockMs, nil
+		if t.round > 0 {
+			t.round++
+		}
 	}
 	x.saveTree(t)
-	return nil
 }
 
 func (x *change) shorten(holders []*Holder, gaps []gap) {
@@ -81,22 +108,26 @@ type stored struct {
 	reader  *Holder // one that reads the row; nil if it is garbage
 }
 
-func (x *change) sweepRows(t *tree, holders []*Holder, budget uint64) (ended bool, err error) {
-	space := x.rows(t.number)
-	it := x.tx.Scan(x.Family, append(slices.Clone(space), t.sweep.next...), space.end(), engine.ScanOptions{Once: true})
+// cost is what the row counts towards a budget.
+func (r stored) cost(holders []*Holder) uint64 { return r.size + holderCost*uint64(len(holders)) }
+
+// sweepRows moves s over the keys of a tree, and gives the decided rows of each to visit, until
+// that wants no more.
+func (p Partition) sweepRows(r engine.Reader, tree uint64, holders []*Holder, s *sweep,
+	visit func(key []byte, rows []stored) (more bool)) (ended bool, err error) {
+	space := p.rows(tree)
+	it := r.Scan(p.Family, append(slices.Clone(space), s.next...), space.end(), engine.ScanOptions{Once: true})
 	defer it.Close()
 	var key []byte
 	var rows []stored
-	var spent uint64
 	for it.Next() {
 		prefix, v, err := space.cut(it.Key())
 		if err != nil {
 			return false, err
 		}
 		if !bytes.Equal(prefix, key) {
-			x.collect(key, rows, holders, &t.sweep.found)
-			if len(rows) > 0 && spent >= budget {
-				t.sweep.next = string(prefix[len(space):])
+			if len(rows) > 0 && !visit(key, decide(rows, holders, &s.found)) {
+				s.next = string(prefix[len(space):])
 				return false, nil
 			}
 			key, rows = append(key[:0], prefix...), rows[:0]
@@ -107,18 +138,17 @@ func (x *change) sweepRows(t *tree, holders []*Holder, budget uint64) (ended boo
 		}
 		size := uint64(len(it.Key()) + len(it.Value()))
 		rows = append(rows, stored{version: v, size: size, deleted: header.Flags&engine.FlagNull != 0})
-		spent += size + holderCost*uint64(len(holders))
 	}
 	if err := it.Err(); err != nil {
 		return false, err
 	}
-	x.collect(key, rows, holders, &t.sweep.found)
+	visit(key, decide(rows, holders, &s.found))
 	return true, nil
 }
 
-// collect decides all rows of one key, newest first. It keeps those that a holder reads, and a
+// decide judges all rows of one key, newest first. It keeps those that a holder reads, and a
 // deletion only while it hides a kept row (BR3).
-func (x *change) collect(key []byte, rows []stored, holders []*Holder, found *tally) {
+func decide(rows []stored, holders []*Holder, found *tally) []stored {
 	for _, h := range holders {
 		if i := slices.IndexFunc(rows, func(r stored) bool { return h.path.sees(r.version) }); i >= 0 {
 			rows[i].reader = h
@@ -134,6 +164,6 @@ func (x *change) collect(key []byte, rows []stored, holders []*Holder, found *ta
 		}
 		r.reader = nil
 		found.freedBytes += r.size
-		x.tx.Delete(x.Family, appendVersion(key, r.version))
 	}
+	return rows
 }

@@ -112,6 +112,12 @@ func TestGarbageIsBounded(t *testing.T) {
 				t.Errorf("%d bytes for %d live ones", most, live)
 			}
 		})
+		t.Run(name+" with a leader that has stopped planning", func(t *testing.T) {
+			b := newBench(t)
+			if most := churn(b, checkpoints, load, b.prepare); most > 9*live {
+				t.Errorf("%d bytes for %d live ones", most, live)
+			}
+		})
 		t.Run(name+" with writers alone", func(t *testing.T) {
 			if most := churn(newBench(t), checkpoints, load, func() {}); most > 6*live {
 				t.Errorf("%d bytes for %d live ones", most, live)
