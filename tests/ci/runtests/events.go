@@ -252,12 +252,24 @@ func (c *collector) finishPackage(e event) {
 	sort.Strings(names)
 	failedBefore := len(c.total.Failed)
 	for _, name := range names {
+		showParents(tests, name)
 		c.count(e.Package, name, tests[name])
 	}
 	if e.Action == "fail" && len(c.total.Failed) == failedBefore {
 		c.total.Failed = append(c.total.Failed, outcome{c.stage, e.Package, "", c.packageFailure(e, tests[""])})
 	}
 	c.showCrash(e.Package, c.total.Failed[failedBefore:])
+}
+
+// showParents adds its parents' output to a subtest that ended through one of them, since the cause is there.
+func showParents(tests map[string]*testState, name string) {
+	s := tests[name]
+	if s.subFails || !strings.Contains(s.output.String(), "may have called FailNow on a parent test") {
+		return
+	}
+	for p := parent(name); p != ""; p = parent(p) {
+		s.output.WriteString(tests[p].output.String())
+	}
 }
 
 func (c *collector) count(pkg, name string, s *testState) {

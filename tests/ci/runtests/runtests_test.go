@@ -346,6 +346,18 @@ func TestAPanicFiledUnderATestThatPassedIsShown(t *testing.T) {
 	}
 }
 
+func TestACauseReportedToAParentTestIsShown(t *testing.T) {
+	dir := writeModule(t, map[string]string{"a/a_test.go": `package a
+import "testing"
+func TestOuter(t *testing.T) { t.Run("inner", func(*testing.T) { t.Fatal("the cause") }) }
+`})
+	r, _ := newRunner(dir, options{})
+	total := runUnit(t.Context(), r)
+	if names(total.Failed) != "a.TestOuter/inner" || !strings.Contains(total.Failed[0].Detail, "the cause") {
+		t.Errorf("failed: %+v", total.Failed)
+	}
+}
+
 func TestASlashInANameMakesNoTest(t *testing.T) {
 	c := newCollector("unit")
 	for _, e := range []event{
