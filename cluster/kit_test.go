@@ -69,7 +69,7 @@ func (k *kit) declare() {
 		})
 	}
 	k.Eventually("a session is open", func() error { // one that may be open as well harms nobody
-		id, rev, _, err := k.Node(k.Running()[0]).OpenSession(ctx, time.Minute)
+		id, rev, _, err := k.Node(k.Running()[0]).OpenSession(ctx, time.Hour) // nothing renews it
 		if err == nil {
 			k.session, k.rev = id, max(k.rev, rev)
 		}

@@ -67,6 +67,16 @@ func (r *router) update(ms ...state.Mutation) raftfsm.Result {
 		if res = <-done; res.Err != nil && base.SentinelOf(res.Err).Retryable {
 			return res.Err
 		}
+		// A leader may be lost under a write. A lone put can be repeated. Otherwise its value shows
+		// whether the write was applied.
+		m := ms[0]
+		if res.Err != nil && base.SentinelOf(res.Err).Outcome == base.OutcomeUnknown &&
+			m.Op == state.OpValuePut && m.State == r.values {
+			if len(ms) == 1 || !strings.HasPrefix(r.content(string(m.Key)), fmt.Sprintf("%s=%q", m.Key, m.Value)) {
+				return res.Err
+			}
+			res.Err = nil
+		}
 		return nil
 	})
 	if res.Err != nil {
