@@ -22,24 +22,34 @@ type kit struct {
 	Sweeper
 	t              *testing.T
 	machine        *raftfsm.Machine
+	store          engine.Store // the machine's
+	next           engine.Store // what a rollback puts in its place
+	neighbour      *kit         // the shard that a merge absorbs
 	index, clockMs uint64
 	sequences      map[base.SessionID]uint64
 	ended          map[base.SessionID]bool
 	plans          bool
 	refusal        error  // of the sweeper's writes
-	afterEntry     func() // runs once, after the sweeper's next write
+	beforeEntry    func() // runs once, before the sweeper's next write
+	afterEntry     func() // runs once, after it
 }
 
 func newKit(t *testing.T) *kit {
 	k := &kit{t: t, clockMs: 1000, sequences: map[base.SessionID]uint64{}, ended: map[base.SessionID]bool{}}
 	store, err := mem.NewDriver().Open(t.TempDir())
 	k.must(err)
-	k.machine, err = raftfsm.Open(store, raftfsm.Options{OnFatal: func(err error) { t.Error(err) }})
-	k.must(err)
-	t.Cleanup(func() { k.must(k.machine.Close()) })
+	k.open(store)
 	k.must(k.apply(raftfsm.AppendInit(nil, raftfsm.Init{Group: 1, Range: keygroup.FullRange(keyGroups), M: keyGroups, Epoch: 1, Birth: 1, Incarnation: 1, ClockMs: k.clockMs})))
 	k.declare(1, state.KindBranched)
 	return k
+}
+
+func (k *kit) open(store engine.Store) {
+	machine, err := raftfsm.Open(store, raftfsm.Options{OnFatal: func(err error) { k.t.Error(err) },
+		OnRollback: k.onRollback, OnAbsorb: k.onAbsorb})
+	k.must(err)
+	k.machine, k.store = machine, store
+	k.t.Cleanup(func() { k.must(machine.Close()) })
 }
 
 func (k *kit) must(err error) {
@@ -89,6 +99,10 @@ func (k *kit) round() (entries int, err error) {
 			return k.refusal
 		}
 		entries++
+		if first := k.beforeEntry; first != nil {
+			k.beforeEntry = nil
+			first()
+		}
 		if then := k.afterEntry; then != nil {
 			k.afterEntry = nil
 			defer then()
