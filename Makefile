@@ -246,7 +246,7 @@ lint: deps ## the linters, C++ warnings, generated code, layering, dependencies
 golangci: deps ## golangci-lint on the Go files added after 2684d80
 	@GO="$(GO)" $(GO) run ./tests/ci/lintnew
 
-.PHONY: python python-deps python-linters
+.PHONY: python python-facade python-deps python-linters
 test test-long crash compat compat-short: python-deps
 python-deps: deps
 	@build/deps.sh python3-grpcio python3-protobuf python3-pip
@@ -254,6 +254,9 @@ python-deps: deps
 check test-slow test-long lint: python-linters
 python-linters: python-deps
 	@build/deps.sh python3-flake8 python3-mypy
+
+python-facade: python-deps ## regenerate the Python client's aio.py from _blocking.py
+	/usr/bin/python3 -B clients/python/tools/facade.py
 
 python: python-deps ## test the Python client against real nodes
 	$(GO) test ./tests/crashtest -run Python -count=1

@@ -39,10 +39,7 @@ class Result:
 
 
 class BatchCore:
-    """Mutations of any states and keys. What belongs to one shard is applied as a whole.
-
-    Parts for different shards succeed or fail separately. A batch is sent once.
-    """
+    """The logic of Batch."""
 
     def __init__(self, api: Api) -> None:
         self._api = api
@@ -144,7 +141,7 @@ class BatchCore:
 
 
 class PendingCore:
-    """A batch that is on its way."""
+    """The logic of Pending."""
 
     def __init__(self, batch: BatchCore, flight: Flight) -> None:
         self._batch, self._flight = batch, flight

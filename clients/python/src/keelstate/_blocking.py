@@ -1,4 +1,4 @@
-"""The blocking client. Each method runs the logic that keelstate.aio awaits."""
+"""The blocking client. `make python-facade` generates aio.py from it: wait only in `run` and `each`."""
 
 import os
 from collections.abc import Callable, Generator, Iterable, Mapping
@@ -31,6 +31,7 @@ from .v1 import nonkeyed_pb2, state_pb2
 
 class _State(StateCore[K, V, R]):
     def clear(self, key: K) -> None:
+        """Remove all that the key has in this handle's namespace."""
         run(self._write(self.clear_op(key)))
 
     def watermark(self) -> datetime | None:
@@ -80,6 +81,7 @@ class _Single(SingleCore[K, V, R], _State[K, V, R]):
 
 class _Appending(AppendingCore[K, V, R], _State[K, V, R]):
     def add(self, key: K, *elements: V) -> None:
+        """Append the elements to a list, or fold them into a result, atomically."""
         run(self._write(self.add_op(key, *elements)))
 
     def merge_namespaces(self, key: K, *sources: str | bytes | None) -> None:
@@ -91,6 +93,7 @@ class Value(ValueCore[K, V], _Single[K, V, V]):
     """One value per key."""
 
     def set(self, key: K, value: V) -> None:
+        """Replace the value."""
         run(self._write(self.set_op(key, value)))
 
     def compare_and_set(self, key: K, expected: V | None, value: V) -> bool:
@@ -121,9 +124,11 @@ class List(ListCore[K, V], _Appending[K, V, V]):
         return run(self._end(key, count, last=True))
 
     def drop_first(self, key: K, count: int) -> None:
+        """Remove the first elements, or all if there are fewer. The count is at most 100,000."""
         run(self._write(self.drop_first_op(key, count)))
 
     def keep_last(self, key: K, count: int) -> None:
+        """Remove all but the last elements. The count is at most 100,000."""
         run(self._write(self.keep_last_op(key, count)))
 
     def watch(self, *, cursor: str | None = None, start: Start = "now",
@@ -136,6 +141,7 @@ class List(ListCore[K, V], _Appending[K, V, V]):
         run(self._write(self.update_op(key, elements)))
 
     def is_empty(self, key: K) -> bool:
+        """Say whether the list has no elements, without reading them."""
         return run(self._api.ask(self._is_empty_op(key)))
 
 
@@ -143,6 +149,7 @@ class Map(MapCore[K, U, V], _State[K, V, tuple[U, V | None]]):
     """A map per key. The value None is an entry that is present and null."""
 
     def get(self, key: K, user_key: U) -> V | None:
+        """Return the entry's value, or None if it is absent or null."""
         return run(self._api.ask(self.get_op(key, user_key)))
 
     def load(self, key: K, user_key: U) -> Item[V | None] | None:
@@ -150,9 +157,11 @@ class Map(MapCore[K, U, V], _State[K, V, tuple[U, V | None]]):
         return run(self._api.ask(self.load_op(key, user_key)))
 
     def contains(self, key: K, user_key: U) -> bool:
+        """Say whether the entry is present. A null one is."""
         return run(self._api.ask(self.contains_op(key, user_key)))
 
     def is_empty(self, key: K) -> bool:
+        """Say whether the map has no entries, without reading them."""
         return run(self._api.ask(self._is_empty_op(key)))
 
     def items(self, key: K, bounds: Bounds[U] | None = None, *, reverse: bool = False,
@@ -170,19 +179,29 @@ class Map(MapCore[K, U, V], _State[K, V, tuple[U, V | None]]):
         return each(self._watch(self._user_keys, self._values, cursor, start, key_groups))
 
     def remove_range(self, key: K, bounds: Bounds[U]) -> None:
+        """Remove the entries whose user keys are within the bounds, atomically."""
         run(self._write(self.remove_range_op(key, bounds)))
 
     def put(self, key: K, user_key: U, value: V | None) -> None:
+        """Add or replace one entry."""
         run(self._write(self.put_op(key, user_key, value)))
 
     def put_all(self, key: K, entries: Mapping[U, V | None]) -> None:
+        """Add or replace the entries atomically. Other entries stay."""
         run(self._write(self.put_all_op(key, entries)))
 
     def remove(self, key: K, *user_keys: U) -> None:
+        """Remove the entries atomically. One that is absent is no error."""
         run(self._write(self.remove_op(key, *user_keys)))
 
 
 class Joiner(JoinerCore[K, L, R]):
+    """Batches records by key and delivers each row once. One thread or task uses it at a time.
+
+    After any error, also one from `emit`, repeat the call: it continues at the same row.
+    If you rewind your source after a rollback, make a new Joiner.
+    """
+
     def add(self, record: JoinRecord) -> None:
         """Take a record, after a flush if the batch is full or due. After an error it was not taken."""
         run(self._add(record))
@@ -222,9 +241,11 @@ class Join(JoinCore[K, L, R]):
 
 class _Timers(TimersCore[K]):
     def set(self, key: K, time: datetime) -> None:
+        """Set a timer. A key has at most one for each namespace and time."""
         run(self._state._write(self.set_op(key, time)))
 
     def delete(self, key: K, time: datetime) -> None:
+        """Delete the key's timer for this time, if it has one."""
         run(self._state._write(self.delete_op(key, time)))
 
     def consume(self, timer: Timer[K]) -> bool:
@@ -265,6 +286,7 @@ class Owner(OwnerCore[K]):
     """A worker's hold on some key groups of a job. Its writes to one that another has raise Fenced."""
 
     def batch(self) -> "OwnedBatch":
+        """Return an empty batch that applies only while this worker is the owner."""
         return OwnedBatch(self)
 
     def flush(self) -> None:
@@ -303,14 +325,17 @@ class Keyspace(KeyspaceCore[K]):
 
     def value(self, name: str, values: Codec[V], *, ttl: TTL | None = None,
               feed: Feed | None = None) -> Value[K, V]:
+        """Open a state with one value per key."""
         return Value(*run(self._value(name, values, ttl, feed)), values, values)
 
     def list(self, name: str, elements: Codec[V], *, ttl: TTL | None = None,
              feed: Feed | None = None) -> List[K, V]:
+        """Open a state with a list per key."""
         return List(*run(self._list(name, elements, ttl, feed)), elements)
 
     def map(self, name: str, user_keys: Codec[U], values: Codec[V], *, ttl: TTL | None = None,
             feed: Feed | None = None) -> Map[K, U, V]:
+        """Open a state with a map per key, ordered by user key."""
         return Map(*run(self._map(name, user_keys, values, ttl, feed)), user_keys, values)
 
     def reducing(self, name: str, function: str, elements: Codec[V], *, ttl: TTL | None = None,
@@ -324,12 +349,15 @@ class Keyspace(KeyspaceCore[K]):
         return Fold(*run(self._aggregating(name, function, elements, result, ttl, feed)), elements, result)
 
     def job(self, name: str) -> Job[K]:
+        """Open a job, whose workers own key groups and store their source positions."""
         return Job(*run(self._job(name)))
 
     def event_timers(self, name: str) -> EventTimers[K]:
+        """Open timers that a worker's watermark makes due."""
         return EventTimers(*run(self._event_timers(name)))
 
     def processing_timers(self, name: str) -> ProcessingTimers[K]:
+        """Open timers that the cluster's clocks make due."""
         return ProcessingTimers(*run(self._processing_timers(name)))
 
     def join(self, name: str, kind: str, left: Codec[L], right: Codec[R], *,
@@ -346,6 +374,7 @@ class Keyspace(KeyspaceCore[K]):
         return run(self._watermark())
 
     def key_group(self, key: K) -> int:
+        """Return the group of a key. The keys of one group always share a shard."""
         return run(self._key_group(key))
 
     def advance_watermark(self, event_time: datetime) -> None:
@@ -357,6 +386,12 @@ class Keyspace(KeyspaceCore[K]):
 
 
 class Mirror(MirrorCore[K, V]):
+    """Reads make no network call, and never show a part of a write. Do not modify the values.
+
+    They fail while the cluster refuses the mirror, for example because the map has other types now.
+    An entry that does not fit the codec fails until it is corrected. Threads may share a mirror.
+    """
+
     def wait_for_revision(self, revision: int, timeout: float | None = None) -> None:
         """Return once the mirror shows a revision, such as that of a write."""
         run(self._wait_for_revision(revision, timeout))
@@ -376,22 +411,27 @@ class Broadcast(BroadcastCore[K, V]):
     """
 
     def put(self, key: K, value: V | None) -> int:
-        return self.put_all({key: value})
+        """Add or replace one entry."""
+        return run(self._put_all({key: value}))
 
     def put_all(self, entries: Mapping[K, V | None], *, replace: bool = False) -> int:
         """Write the entries atomically. With `replace`, remove all others."""
         return run(self._put_all(entries, replace))
 
     def remove(self, *keys: K) -> int:
+        """Remove the entries atomically. One that is absent is no error."""
         return run(self._remove(keys))
 
     def clear(self) -> int:
-        return self.put_all({}, replace=True)
+        """Remove all entries atomically."""
+        return run(self._put_all({}, replace=True))
 
     def get(self, key: K, *, linearizable: bool = False) -> V | None:
+        """Return the entry's value, or None if it is absent or null."""
         return run(self._get(key, linearizable))
 
     def contains(self, key: K, *, linearizable: bool = False) -> bool:
+        """Say whether the entry is present. A null one is."""
         return run(self._entry(key, linearizable)) is not None
 
     def entries(self, *, linearizable: bool = False) -> dict[K, V | None]:
@@ -420,6 +460,7 @@ class OperatorList(OperatorListCore[V]):
     """A list for each subtask. Writes return their revision, and reads are linearizable."""
 
     def get(self, subtask: int) -> list[V]:
+        """Return the list of a subtask."""
         return run(self._read(**self._address(subtask)))
 
     def all(self) -> list[V]:
@@ -427,6 +468,7 @@ class OperatorList(OperatorListCore[V]):
         return run(self._read(all=True))
 
     def add(self, subtask: int, *elements: V) -> int:
+        """Append the elements to the list of a subtask, atomically."""
         return run(self._write(nonkeyed_pb2.NON_KEYED_OP_ADD, subtask, elements))
 
     def update(self, subtask: int, elements: Iterable[V]) -> int:
@@ -434,7 +476,8 @@ class OperatorList(OperatorListCore[V]):
         return run(self._write(nonkeyed_pb2.NON_KEYED_OP_REPLACE, subtask, elements))
 
     def clear(self, subtask: int) -> int:
-        return self.update(subtask, ())
+        """Empty the list of a subtask."""
+        return run(self._write(nonkeyed_pb2.NON_KEYED_OP_REPLACE, subtask))
 
     def drop(self) -> int:
         """Remove the lists of all subtasks, and the declaration."""
@@ -442,6 +485,8 @@ class OperatorList(OperatorListCore[V]):
 
 
 class Pending(PendingCore):
+    """A batch that is on its way."""
+
     def wait(self, timeout: float | None = None) -> Result:
         """Return the result if every part was applied. Otherwise raise an Error that has the result.
 
@@ -452,6 +497,11 @@ class Pending(PendingCore):
 
 
 class Batch(BatchCore):
+    """Mutations of any states and keys. What belongs to one shard is applied as a whole.
+
+    Parts for different shards succeed or fail separately. A batch is sent once.
+    """
+
     def start(self) -> Pending:
         """Send the batch without waiting for its result. If this raises, nothing was sent.
 
@@ -469,6 +519,12 @@ class OwnedBatch(OwnedBatchCore, Batch):
 
 
 class ReadBatch(ReadBatchCore):
+    """Queries of any states and keys. All shards are asked at once, each at an instant of its own.
+
+    The queries of one shard are answered from one instant if they are at most 1,000 and their answers
+    fit in 16 MiB.
+    """
+
     def run(self) -> None:
         """Read. If queries fail this raises the first error, and the others have their answers."""
         run(self._run())
@@ -485,9 +541,10 @@ class Client:
 
     def __init__(self, endpoints: str | Iterable[str], *, certs_dir: str | os.PathLike[str] | None = None,
                  timeout: float = 30.0, direct: bool = False) -> None:
-        self._api = connect(endpoints, certs_dir, timeout, Waiter(), direct)
+        self._api = connect(endpoints, certs_dir, timeout, Waiter(), direct=direct)
 
     def keyspace(self, name: str, keys: Codec[K]) -> Keyspace[K]:
+        """Return a handle for the states whose keys have this codec. It makes no network call."""
         return Keyspace(self._api, name, keys)
 
     def broadcast(self, name: str, keys: Codec[K], values: Codec[V]) -> Broadcast[K, V]:
@@ -509,9 +566,11 @@ class Client:
         run(commit_one_key(self._api, mutations, conditions))
 
     def batch(self) -> Batch:
+        """Return an empty batch of writes."""
         return Batch(self._api)
 
     def read_batch(self) -> ReadBatch:
+        """Return an empty batch of reads."""
         return ReadBatch(self._api)
 
     def flush(self, timeout: float | None = None) -> None:

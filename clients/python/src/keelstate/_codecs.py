@@ -26,6 +26,7 @@ class Codec(Generic[T]):
         self.type_name, self._encode, self._decode = type_name, encode, decode
 
     def encode(self, value: T) -> bytes:
+        """Return the bytes that are stored for a value."""
         try:
             return self._encode(value)
         except (TypeError, ValueError, OverflowError) as e:
@@ -35,6 +36,7 @@ class Codec(Generic[T]):
         return list(map(self.encode, values))
 
     def decode(self, data: bytes) -> T:
+        """Return the value that stored bytes stand for."""
         try:
             return self._decode(data)
         except ValueError as e:

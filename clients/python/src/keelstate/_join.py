@@ -75,9 +75,11 @@ class JoinCore(Generic[K, L, R]):
         return self._with(self._state.at(event_time))
 
     def left(self, key: K, value: L) -> JoinRecord:
+        """Return a record of the left stream, for Joiner.add or prepare."""
         return self._record(key, value, self._left.encode(value), False)
 
     def right(self, key: K, value: R) -> JoinRecord:
+        """Return a record of the right stream, for Joiner.add or prepare."""
         return self._record(key, value, self._right.encode(value), True)
 
     def _with(self, state: MapCore[K, bytes, bytes]) -> Self:
@@ -153,11 +155,7 @@ class JoinCore(Generic[K, L, R]):
 
 
 class JoinerCore(Generic[K, L, R]):
-    """Batches records by key and delivers each row once. One thread or task uses it at a time.
-
-    After any error, also one from `emit`, repeat the call: it continues at the same row.
-    If you rewind your source after a rollback, make a new Joiner.
-    """
+    """The logic of Joiner."""
 
     def __init__(self, join: JoinCore[K, L, R], emit: Callable[[JoinRow[K, L, R]], object],
                  max_records: int, max_bytes: int, max_delay: float) -> None:

@@ -17,11 +17,7 @@ _Pages = Generator[pb.BroadcastPage | Error, None, None]
 
 
 class MirrorCore(Generic[K, V]):
-    """Reads make no network call, and never show a part of a write. Do not modify the values.
-
-    They fail while the cluster refuses the mirror, for example because the map has other types now.
-    An entry that does not fit the codec fails until it is corrected. Threads may share a mirror.
-    """
+    """The logic of Mirror."""
 
     def __init__(self, source: BroadcastCore[K, V]) -> None:
         self._source, self._api = source, source._api
@@ -34,13 +30,16 @@ class MirrorCore(Generic[K, V]):
 
     @property
     def revision(self) -> int:
+        """The revision of the map that the mirror shows now."""
         return self._revision
 
     def get(self, key: K) -> V | None:
+        """Return the entry's value, or None if it is absent or null."""
         entry = self._entry(key)
         return entry[1] if entry else None
 
     def contains(self, key: K) -> bool:
+        """Say whether the entry is present. A null one is."""
         return self._entry(key) is not None
 
     def entries(self) -> dict[K, V | None]:

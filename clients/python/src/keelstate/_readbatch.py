@@ -27,17 +27,14 @@ class Answer(Generic[T]):
 
 
 class ReadBatchCore:
-    """Queries of any states and keys. All shards are asked at once, each at an instant of its own.
-
-    The queries of one shard are answered from one instant if they are at most 1,000 and their answers
-    fit in 16 MiB.
-    """
+    """The logic of ReadBatch."""
 
     def __init__(self, api: Api) -> None:
         self._api = api
         self._asked: list[Answer[Any]] = []
 
     def add(self, query: Query[T]) -> Answer[T]:
+        """Append the result of a method such as get_op. Its answer can be read after run."""
         if not isinstance(query, Query):
             raise invalid(f"use the result of a method such as get_op, not {reprlib.repr(query)}", "query")
         answer = Answer(query)

@@ -101,15 +101,19 @@ class StateCore(Generic[K, V, R]):
         return handle
 
     def clear_op(self, key: K) -> pb.Mutation:
+        """Return clear as a mutation, for a commit or a batch."""
         return self._mutation(pb.MUTATION_OP_CLEAR, key)
 
     def clear_many_op(self, keys: Iterable[K]) -> Mutations:
+        """Return mutations that clear each of the keys, for a batch."""
         return self._mutations(pb.MUTATION_OP_CLEAR, list(several(keys)))
 
     def if_absent(self, key: K) -> pb.Precondition:
+        """Return the condition that the key has nothing in this handle's namespace."""
         return self._condition(pb.PRECONDITION_KIND_ABSENT, key)
 
     def if_present(self, key: K) -> pb.Precondition:
+        """Return the condition that the key has something in this handle's namespace."""
         return self._condition(pb.PRECONDITION_KIND_PRESENT, key)
 
     def _cell(self, key: K) -> dict[str, Any]:
@@ -193,12 +197,15 @@ class SingleCore(StateCore[K, V, R]):
         self._results = results
 
     def get_op(self, key: K) -> Query[R | None]:
+        """Return get as a query, for a ReadBatch."""
         return self._queries(pb.QUERY_KIND_GET, [key], lambda answers: self._found(answers)[0])
 
     def get_many_op(self, keys: Iterable[K]) -> Query[list[R | None]]:
+        """Return get_many as a query, for a ReadBatch."""
         return self._queries(pb.QUERY_KIND_GET, list(several(keys)), self._found)
 
     def load_op(self, key: K) -> Query[Item[R] | None]:
+        """Return load as a query, for a ReadBatch."""
         def decode(answers: list[pb.Answer]) -> Item[R] | None:
             (answer,) = answers
             return Item(self._results.decode(answer.value), answer.version) if answer.found else None
@@ -206,6 +213,7 @@ class SingleCore(StateCore[K, V, R]):
         return self._queries(pb.QUERY_KIND_GET, [key], decode)
 
     def if_version(self, key: K, version: int) -> pb.Precondition:
+        """Return the condition that the value still has the version that load gave."""
         return self._condition(pb.PRECONDITION_KIND_VERSION, key, version=version)
 
     def _found(self, answers: list[pb.Answer]) -> list[R | None]:
@@ -222,6 +230,7 @@ class AppendingCore(StateCore[K, V, R]):
     _ADD = pb.MUTATION_OP_ADD
 
     def add_op(self, key: K, *elements: V) -> pb.Mutation:
+        """Return add as a mutation, for a commit or a batch."""
         return self._mutation(self._ADD, key, elements=[self._values.encode(e) for e in elements])
 
     def add_many_op(self, pairs: Mapping[K, V] | Iterable[tuple[K, V]]) -> Mutations:
@@ -229,12 +238,14 @@ class AppendingCore(StateCore[K, V, R]):
         return self._value_mutations(self._ADD, pb.Mutation.ELEMENTS_FIELD_NUMBER, pairs)
 
     def merge_namespaces_op(self, key: K, *sources: str | bytes | None) -> pb.Mutation:
+        """Return merge_namespaces as a mutation, for a commit or a batch."""
         refs = [pb.NamespaceRef(namespace=_namespace(source)) for source in sources]
         return self._mutation(pb.MUTATION_OP_MERGE_NAMESPACES, key, sources=refs)
 
 
 class ValueCore(SingleCore[K, V, V]):
     def set_op(self, key: K, value: V) -> pb.Mutation:
+        """Return set as a mutation, for a commit or a batch."""
         return self._mutation(pb.MUTATION_OP_VALUE_PUT, key, value=self._values.encode(value))
 
     def set_many_op(self, pairs: Mapping[K, V] | Iterable[tuple[K, V]]) -> Mutations:
@@ -242,6 +253,7 @@ class ValueCore(SingleCore[K, V, V]):
         return self._value_mutations(pb.MUTATION_OP_VALUE_PUT, pb.Mutation.VALUE_FIELD_NUMBER, pairs)
 
     def if_equal(self, key: K, value: V) -> pb.Precondition:
+        """Return the condition that the stored value has the same bytes as this one."""
         return self._condition(pb.PRECONDITION_KIND_EQUAL, key, value=self._values.encode(value))
 
     async def _compare_and_set(self, key: K, expected: V | None, value: V) -> bool:
@@ -257,6 +269,7 @@ class ListCore(AppendingCore[K, V, V]):
     _ADD = pb.MUTATION_OP_LIST_ADD
 
     def update_op(self, key: K, elements: Iterable[V]) -> pb.Mutation:
+        """Return update as a mutation, for a commit or a batch."""
         encoded = [self._values.encode(e) for e in several(elements)]
         return self._mutation(pb.MUTATION_OP_LIST_UPDATE, key, elements=encoded)
 
@@ -306,20 +319,25 @@ class MapCore(StateCore[K, V, tuple[U, V | None]], Generic[K, U, V]):
         self._user_keys = user_keys
 
     def get_op(self, key: K, user_key: U) -> Query[V | None]:
+        """Return get as a query, for a ReadBatch."""
         return self._entry_query(
             pb.QUERY_KIND_GET, key, user_key, lambda a: self._decode(a) if a.found else None)
 
     def load_op(self, key: K, user_key: U) -> Query[Item[V | None] | None]:
+        """Return load as a query, for a ReadBatch."""
         return self._entry_query(
             pb.QUERY_KIND_GET, key, user_key, lambda a: Item(self._decode(a), a.version) if a.found else None)
 
     def contains_op(self, key: K, user_key: U) -> Query[bool]:
+        """Return contains as a query, for a ReadBatch."""
         return self._entry_query(pb.QUERY_KIND_CONTAINS, key, user_key, lambda a: a.found)
 
     def put_op(self, key: K, user_key: U, value: V | None) -> pb.Mutation:
+        """Return put as a mutation, for a commit or a batch."""
         return self._put_op(key, [(user_key, value)])
 
     def put_all_op(self, key: K, entries: Mapping[U, V | None]) -> pb.Mutation:
+        """Return put_all as a mutation, for a commit or a batch."""
         return self._put_op(key, entries_of(entries))
 
     def put_many_op(self, triples: Iterable[tuple[K, U, V | None]]) -> Mutations:
@@ -335,6 +353,7 @@ class MapCore(StateCore[K, V, tuple[U, V | None]], Generic[K, U, V]):
         return self._mutations(pb.MUTATION_OP_MAP_PUT, keys, column)
 
     def remove_op(self, key: K, *user_keys: U) -> pb.Mutation:
+        """Return remove as a mutation, for a commit or a batch."""
         entries = [pb.MapEntry(user_key=self._user_keys.encode(user_key)) for user_key in user_keys]
         return self._mutation(pb.MUTATION_OP_MAP_REMOVE, key, entries=entries)
 
@@ -344,6 +363,7 @@ class MapCore(StateCore[K, V, tuple[U, V | None]], Generic[K, U, V]):
         return self._mutation(pb.MUTATION_OP_MAP_REMOVE_RANGE, key, key_range=selected)
 
     def if_entry_absent(self, key: K, user_key: U) -> pb.Precondition:
+        """Return the condition that the map lacks the entry. A null entry is not absent."""
         return self._condition(pb.PRECONDITION_KIND_ABSENT, key,
                                has_user_key=True, user_key=self._user_keys.encode(user_key))
 
@@ -359,6 +379,7 @@ class MapCore(StateCore[K, V, tuple[U, V | None]], Generic[K, U, V]):
                                has_user_key=True, user_key=self._user_keys.encode(user_key))
 
     def if_entry_version(self, key: K, user_key: U, version: int) -> pb.Precondition:
+        """Return the condition that the entry still has the version that load gave."""
         return self._condition(pb.PRECONDITION_KIND_VERSION, key, version=version,
                                has_user_key=True, user_key=self._user_keys.encode(user_key))
 

@@ -1,3 +1,4 @@
+# Code generated from _blocking.py by `make python-facade`. DO NOT EDIT.
 """The client for asyncio. Its classes do what those of the same name in keelstate do.
 
 Methods that use the network are coroutines or asynchronous generators. Callbacks may be coroutine
@@ -36,48 +37,69 @@ from ._waiting import LoopWaiter
 from .v1 import nonkeyed_pb2, state_pb2
 
 __all__ = [
-    "Client", "Keyspace", "Value", "List", "Map", "Fold", "Join", "Joiner",
-    "Batch", "Pending", "ReadBatch", "Broadcast", "Mirror", "OperatorList",
-    "Job", "Owner", "OwnedBatch", "EventTimers", "ProcessingTimers",
+    "Value", "Fold", "List", "Map", "Joiner", "Join", "EventTimers", "ProcessingTimers", "Owner", "Job",
+    "Keyspace", "Mirror", "Broadcast", "OperatorList", "Pending", "Batch", "OwnedBatch", "ReadBatch",
+    "Client",
 ]
 
 
 class _State(StateCore[K, V, R]):
     async def clear(self, key: K) -> None:
+        """Remove all that the key has in this handle's namespace."""
         await self._write(self.clear_op(key))
 
     async def watermark(self) -> datetime | None:
+        """Return the event time by which this state's values expire, as far as every shard has reached it.
+
+        It differs from the keyspace's if any of its states has an idle limit.
+        """
         return await watermark_of(self._api, self._id)
 
     def scan(self, *, key_groups: range | None = None, all_namespaces: bool = False,
              limit: int | None = None) -> AsyncGenerator[ScanItem[K, R], None]:
+        """Yield all that the state holds in this handle's namespace, in the order of key groups.
+
+        Each shard is seen at one instant. After a failover, split or merge the scan resumes at a later
+        one, and repeats nothing. A rollback ends it.
+        """
         return AsyncItems(self._scan(self._scan_item, key_groups, all_namespaces, limit))
 
     def scan_keys(self, *, key_groups: range | None = None, all_namespaces: bool = False,
                   limit: int | None = None) -> AsyncGenerator[KeyItem[K], None]:
+        """Yield each key and namespace once, as scan does."""
         return AsyncItems(self._scan(self._key_item, key_groups, all_namespaces, limit, keys_only=True))
 
 
 class _Single(SingleCore[K, V, R], _State[K, V, R]):
     async def get(self, key: K) -> R | None:
+        """Return the value, or None if there is none."""
         return await self._api.ask(self.get_op(key))
 
     async def get_many(self, keys: Iterable[K]) -> list[R | None]:
+        """Read many keys. Each shard is read at its own instant, and large answers in parts."""
         return await self._api.ask(self.get_many_op(keys))
 
     def watch(self, *, cursor: str | None = None, start: Start = "now",
               key_groups: range | None = None) -> AsyncGenerator[FeedPage[K, None, R], None]:
+        """Yield the pages of the change feed, of all namespaces, across failovers, splits and merges.
+
+        It continues after the `cursor` of a page. Without one it begins at `start`: "now" with an empty
+        page, "oldest" with what is retained, or "content" with what the state holds.
+        """
         return AsyncItems(self._watch(None, self._results, cursor, start, key_groups))
 
     async def load(self, key: K) -> Item[R] | None:
+        """Return the value with its version, for if_version."""
         return await self._api.ask(self.load_op(key))
 
 
 class _Appending(AppendingCore[K, V, R], _State[K, V, R]):
     async def add(self, key: K, *elements: V) -> None:
+        """Append the elements to a list, or fold them into a result, atomically."""
         await self._write(self.add_op(key, *elements))
 
     async def merge_namespaces(self, key: K, *sources: str | bytes | None) -> None:
+        """Move the content of the sources into this handle's namespace, atomically."""
         await self._write(self.merge_namespaces_op(key, *sources))
 
 
@@ -85,9 +107,11 @@ class Value(ValueCore[K, V], _Single[K, V, V]):
     """One value per key."""
 
     async def set(self, key: K, value: V) -> None:
+        """Replace the value."""
         await self._write(self.set_op(key, value))
 
     async def compare_and_set(self, key: K, expected: V | None, value: V) -> bool:
+        """Set the value if it is `expected` (None: absent), and say whether it was."""
         return await self._compare_and_set(key, expected, value)
 
 
@@ -99,28 +123,39 @@ class List(ListCore[K, V], _Appending[K, V, V]):
     """A list per key."""
 
     async def get(self, key: K) -> list[V]:
+        """Return the whole list. An absent list is empty.
+
+        A long list is read in pages, and may include elements that expire during the call.
+        """
         return await self._get(key)
 
     async def first(self, key: K, count: int) -> list[V]:
+        """Return the first elements, or all if there are fewer."""
         return await self._end(key, count, last=False)
 
     async def last(self, key: K, count: int) -> list[V]:
+        """Return the last elements in the list's order, or all if there are fewer."""
         return await self._end(key, count, last=True)
 
     async def drop_first(self, key: K, count: int) -> None:
+        """Remove the first elements, or all if there are fewer. The count is at most 100,000."""
         await self._write(self.drop_first_op(key, count))
 
     async def keep_last(self, key: K, count: int) -> None:
+        """Remove all but the last elements. The count is at most 100,000."""
         await self._write(self.keep_last_op(key, count))
 
     def watch(self, *, cursor: str | None = None, start: Start = "now",
               key_groups: range | None = None) -> AsyncGenerator[FeedPage[K, None, V], None]:
+        """Yield the pages of the change feed, as Value.watch does."""
         return AsyncItems(self._watch(None, self._values, cursor, start, key_groups))
 
     async def update(self, key: K, elements: Iterable[V]) -> None:
+        """Replace the list."""
         await self._write(self.update_op(key, elements))
 
     async def is_empty(self, key: K) -> bool:
+        """Say whether the list has no elements, without reading them."""
         return await self._api.ask(self._is_empty_op(key))
 
 
@@ -128,43 +163,65 @@ class Map(MapCore[K, U, V], _State[K, V, tuple[U, V | None]]):
     """A map per key. The value None is an entry that is present and null."""
 
     async def get(self, key: K, user_key: U) -> V | None:
+        """Return the entry's value, or None if it is absent or null."""
         return await self._api.ask(self.get_op(key, user_key))
 
     async def load(self, key: K, user_key: U) -> Item[V | None] | None:
+        """Return the entry with its version, for if_entry_version."""
         return await self._api.ask(self.load_op(key, user_key))
 
     async def contains(self, key: K, user_key: U) -> bool:
+        """Say whether the entry is present. A null one is."""
         return await self._api.ask(self.contains_op(key, user_key))
 
     async def is_empty(self, key: K) -> bool:
+        """Say whether the map has no entries, without reading them."""
         return await self._api.ask(self._is_empty_op(key))
 
     def items(self, key: K, bounds: Bounds[U] | None = None, *, reverse: bool = False,
               limit: int | None = None) -> AsyncGenerator[tuple[U, V | None], None]:
+        """Yield the entries in order. Bounds mean the same in both directions.
+
+        With only a key, each page of 10,000 entries or 4 MiB is from one instant. Otherwise all of it is,
+        unless a failover, split or merge interrupts it.
+        """
         return AsyncItems(self._items(key, bounds, reverse, limit))
 
     def watch(self, *, cursor: str | None = None, start: Start = "now",
               key_groups: range | None = None) -> AsyncGenerator[FeedPage[K, U, V], None]:
+        """Yield the pages of the change feed, as Value.watch does."""
         return AsyncItems(self._watch(self._user_keys, self._values, cursor, start, key_groups))
 
     async def remove_range(self, key: K, bounds: Bounds[U]) -> None:
+        """Remove the entries whose user keys are within the bounds, atomically."""
         await self._write(self.remove_range_op(key, bounds))
 
     async def put(self, key: K, user_key: U, value: V | None) -> None:
+        """Add or replace one entry."""
         await self._write(self.put_op(key, user_key, value))
 
     async def put_all(self, key: K, entries: Mapping[U, V | None]) -> None:
+        """Add or replace the entries atomically. Other entries stay."""
         await self._write(self.put_all_op(key, entries))
 
     async def remove(self, key: K, *user_keys: U) -> None:
+        """Remove the entries atomically. One that is absent is no error."""
         await self._write(self.remove_op(key, *user_keys))
 
 
 class Joiner(JoinerCore[K, L, R]):
+    """Batches records by key and delivers each row once. One thread or task uses it at a time.
+
+    After any error, also one from `emit`, repeat the call: it continues at the same row.
+    If you rewind your source after a rollback, make a new Joiner.
+    """
+
     async def add(self, record: JoinRecord) -> None:
+        """Take a record, after a flush if the batch is full or due. After an error it was not taken."""
         await self._add(record)
 
     async def flush(self) -> None:
+        """Join the waiting records and deliver their rows. Call it at the end of the input."""
         await self._flush()
 
 
@@ -173,34 +230,45 @@ class Join(JoinCore[K, L, R]):
 
     def joiner(self, emit: Callable[[JoinRow[K, L, R]], object], *, max_records: int = 1000,
                max_bytes: int = 1 << 20, max_delay: float = 0.01) -> Joiner[K, L, R]:
+        """Return a Joiner that calls `emit` from add and flush. The limits do not change the rows."""
         return Joiner(self, emit, max_records, max_bytes, max_delay)
 
     async def clear(self, key: K) -> None:
+        """Remove the records and undelivered rows of a key. It retracts nothing. Flush first."""
         await self._state._write(self._state.clear_op(key))
 
     def prepare(self, record: JoinRecord) -> JoinWrite:
+        """Return the write of a record for a batch of your own, such as an owner's."""
         return prepare(self, record)
 
     async def deliver(self, emit: Callable[[JoinRow[K, L, R]], object], *writes: JoinWrite) -> None:
+        """Emit and then remove the rows of committed writes, in order. One that was not applied has none.
+
+        After an error call it again, which may repeat rows.
+        """
         await deliver(self, emit, writes)
 
-    async def recover(self, emit: Callable[[JoinRow[K, L, R]], object], *,
-                      key_groups: range | None = None) -> None:
+    async def recover(self, emit: Callable[[JoinRow[K, L, R]], object], *, key_groups: range | None = None) -> None:
+        """Deliver and remove the rows that a crash has left. Nobody may join in the key groups meanwhile."""
         await self._recover(emit, key_groups)
 
 
 class _Timers(TimersCore[K]):
     async def set(self, key: K, time: datetime) -> None:
+        """Set a timer. A key has at most one for each namespace and time."""
         await self._state._write(self.set_op(key, time))
 
     async def delete(self, key: K, time: datetime) -> None:
+        """Delete the key's timer for this time, if it has one."""
         await self._state._write(self.delete_op(key, time))
 
     async def consume(self, timer: Timer[K]) -> bool:
+        """Delete a due timer, and say whether it was still as `due` returned it."""
         return await self._consume(timer)
 
     def scan(self, *, key_groups: range | None = None,
              limit: int | None = None) -> AsyncGenerator[Timer[K], None]:
+        """Yield the timers of all namespaces, due or not, by key group and time."""
         return AsyncItems(self._scan(key_groups, limit))
 
 
@@ -209,6 +277,10 @@ class EventTimers(_Timers[K]):
 
     async def due(self, watermark: datetime, *, key_groups: range | None = None,
                   limit: int = 1000) -> list[Timer[K]]:
+        """Return timers at or before the watermark, of all namespaces and earliest first.
+
+        It follows the client's earlier writes. A timer is returned until it is consumed.
+        """
         return await self._due_by(watermark, key_groups, limit)
 
 
@@ -217,6 +289,10 @@ class ProcessingTimers(_Timers[K]):
 
     async def due(self, *, key_groups: range | None = None, limit: int = 1000,
                   timeout: float | None = None) -> list[Timer[K]]:
+        """Wait until timers are due, and return them as EventTimers.due does.
+
+        After `timeout` seconds the list is empty. With 0 it asks once, and with None it waits for ever.
+        """
         return await self._due_within(timeout, key_groups, limit)
 
 
@@ -224,12 +300,18 @@ class Owner(OwnerCore[K]):
     """A worker's hold on some key groups of a job. Its writes to one that another has raise Fenced."""
 
     def batch(self) -> "OwnedBatch":
+        """Return an empty batch that applies only while this worker is the owner."""
         return OwnedBatch(self)
 
     async def flush(self) -> None:
+        """Give every key group the offsets of all records so far. Call it at the end of the input.
+
+        If it returns, all batches with a position were applied, and the worker was still the owner.
+        """
         await flush_owner(self)
 
     async def reload(self) -> None:
+        """Read the stored positions after a batch has failed. No earlier batch applies afterwards."""
         await self._reload()
 
 
@@ -237,66 +319,95 @@ class Job(JobCore[K]):
     """Has an owner and a source position for each key group."""
 
     async def acquire(self, key_groups: range | None = None, *, label: str = "") -> Owner[K]:
+        """Own some key groups, or all, and fence their previous owners. After an error, call it again."""
         return await self._acquire(Owner, key_groups, label)
 
     async def acquire_share(self, worker: int, workers: int) -> Owner[K]:
+        """Acquire Client.share for one of so many workers, counted from 0."""
         return await self._acquire_share(Owner, worker, workers)
 
     async def owners(self, key_groups: range | None = None) -> list[GroupOwner]:
+        """List the key groups that were ever acquired, in order."""
         return await self._owners(key_groups)
 
 
 class Keyspace(KeyspaceCore[K]):
-    """States with one key type. Each method opens a state, and declares it if it is new."""
+    """States with one key type. Each method opens a state, and declares it if it is new.
+
+    A `ttl` or `feed` replaces that of an existing state; without one the state keeps its own.
+    """
 
     async def value(self, name: str, values: Codec[V], *, ttl: TTL | None = None,
                     feed: Feed | None = None) -> Value[K, V]:
+        """Open a state with one value per key."""
         return Value(*await self._value(name, values, ttl, feed), values, values)
 
     async def list(self, name: str, elements: Codec[V], *, ttl: TTL | None = None,
                    feed: Feed | None = None) -> List[K, V]:
+        """Open a state with a list per key."""
         return List(*await self._list(name, elements, ttl, feed), elements)
 
     async def map(self, name: str, user_keys: Codec[U], values: Codec[V], *, ttl: TTL | None = None,
                   feed: Feed | None = None) -> Map[K, U, V]:
+        """Open a state with a map per key, ordered by user key."""
         return Map(*await self._map(name, user_keys, values, ttl, feed), user_keys, values)
 
     async def reducing(self, name: str, function: str, elements: Codec[V], *, ttl: TTL | None = None,
                        feed: Feed | None = None) -> Fold[K, V, V]:
+        """The functions are sum, min, max, first, last, concat, bit-and and bit-or."""
         return Fold(*await self._reducing(name, function, elements, ttl, feed), elements, elements)
 
     async def aggregating(self, name: str, function: str, elements: Codec[V], result: Codec[R], *,
                           ttl: TTL | None = None, feed: Feed | None = None) -> Fold[K, V, R]:
+        """The functions are count, sum, min, max, mean, variance, distinct, quantiles(q,...) and topk(k)."""
         return Fold(*await self._aggregating(name, function, elements, result, ttl, feed), elements, result)
 
     async def job(self, name: str) -> Job[K]:
+        """Open a job, whose workers own key groups and store their source positions."""
         return Job(*await self._job(name))
 
     async def event_timers(self, name: str) -> EventTimers[K]:
+        """Open timers that a worker's watermark makes due."""
         return EventTimers(*await self._event_timers(name))
 
     async def processing_timers(self, name: str) -> ProcessingTimers[K]:
+        """Open timers that the cluster's clocks make due."""
         return ProcessingTimers(*await self._processing_timers(name))
 
     async def join(self, name: str, kind: str, left: Codec[L], right: Codec[R], *,
                    ttl: TTL | None = None) -> Join[K, L, R]:
+        """The kinds are inner, left, right and full. Give all clients the same kind and codecs."""
         return Join(await self._join(name, kind, left, right, ttl), self._name, kind, left, right)
 
     async def remove_feed(self, name: str) -> None:
+        """Switch the change feed of a state off, and delete its changes."""
         await self._remove_feed(name)
 
     async def watermark(self) -> datetime | None:
+        """Return the lowest watermark of any shard, or None while one has none."""
         return await self._watermark()
 
     async def key_group(self, key: K) -> int:
+        """Return the group of a key. The keys of one group always share a shard."""
         return await self._key_group(key)
 
     async def advance_watermark(self, event_time: datetime) -> None:
+        """Tell every shard that event time has reached this point. It is safe to repeat.
+
+        It follows the batches that were started before, and the records that this client's Joiners hold.
+        """
         await self._advance_watermark(event_time)
 
 
 class Mirror(MirrorCore[K, V]):
+    """Reads make no network call, and never show a part of a write. Do not modify the values.
+
+    They fail while the cluster refuses the mirror, for example because the map has other types now.
+    An entry that does not fit the codec fails until it is corrected. Threads may share a mirror.
+    """
+
     async def wait_for_revision(self, revision: int, timeout: float | None = None) -> None:
+        """Return once the mirror shows a revision, such as that of a write."""
         await self._wait_for_revision(revision, timeout)
 
     def __enter__(self) -> Self:
@@ -307,34 +418,53 @@ class Mirror(MirrorCore[K, V]):
 
 
 class Broadcast(BroadcastCore[K, V]):
-    """Writes return their revision. The value None is an entry that is present and null."""
+    """Writes return their revision. The value None is an entry that is present and null.
+
+    Reads come from one node's memory and are never older than what this client has seen.
+    With `linearizable` they also show every acknowledged write of other clients.
+    """
 
     async def put(self, key: K, value: V | None) -> int:
-        return await self.put_all({key: value})
+        """Add or replace one entry."""
+        return await self._put_all({key: value})
 
     async def put_all(self, entries: Mapping[K, V | None], *, replace: bool = False) -> int:
+        """Write the entries atomically. With `replace`, remove all others."""
         return await self._put_all(entries, replace)
 
     async def remove(self, *keys: K) -> int:
+        """Remove the entries atomically. One that is absent is no error."""
         return await self._remove(keys)
 
     async def clear(self) -> int:
-        return await self.put_all({}, replace=True)
+        """Remove all entries atomically."""
+        return await self._put_all({}, replace=True)
 
     async def get(self, key: K, *, linearizable: bool = False) -> V | None:
+        """Return the entry's value, or None if it is absent or null."""
         return await self._get(key, linearizable)
 
     async def contains(self, key: K, *, linearizable: bool = False) -> bool:
+        """Say whether the entry is present. A null one is."""
         return await self._entry(key, linearizable) is not None
 
     async def entries(self, *, linearizable: bool = False) -> dict[K, V | None]:
+        """Return the whole map at one revision."""
         return await self._entries(linearizable)
 
     def watch(self, *,
               on_error: Callable[[Error], object] | None = None) -> AsyncGenerator[Update[K, V], None]:
+        """Yield a full copy and then every write in order, across node failures.
+
+        Another full copy follows a rollback, or comes if the reader falls too far behind.
+
+        An error ends the watch, unless you give `on_error`. That is called instead, and the watch
+        continues once the cause is gone. An entry that cannot be decoded then counts as removed.
+        """
         return AsyncItems(self._watch(on_error))
 
     async def mirror(self) -> Mirror[K, V]:
+        """Copy the map, and follow it in a thread until the mirror or the client is closed."""
         mirror = Mirror(self)
         await mirror._open()
         return mirror
@@ -344,34 +474,57 @@ class OperatorList(OperatorListCore[V]):
     """A list for each subtask. Writes return their revision, and reads are linearizable."""
 
     async def get(self, subtask: int) -> list[V]:
+        """Return the list of a subtask."""
         return await self._read(**self._address(subtask))
 
     async def all(self) -> list[V]:
+        """Return the elements that a redistribution would share out now."""
         return await self._read(all=True)
 
     async def add(self, subtask: int, *elements: V) -> int:
+        """Append the elements to the list of a subtask, atomically."""
         return await self._write(nonkeyed_pb2.NON_KEYED_OP_ADD, subtask, elements)
 
     async def update(self, subtask: int, elements: Iterable[V]) -> int:
+        """Replace the list of a subtask."""
         return await self._write(nonkeyed_pb2.NON_KEYED_OP_REPLACE, subtask, elements)
 
     async def clear(self, subtask: int) -> int:
-        return await self.update(subtask, ())
+        """Empty the list of a subtask."""
+        return await self._write(nonkeyed_pb2.NON_KEYED_OP_REPLACE, subtask)
 
     async def drop(self) -> int:
+        """Remove the lists of all subtasks, and the declaration."""
         return await self._write(nonkeyed_pb2.NON_KEYED_OP_DROP, 0)
 
 
 class Pending(PendingCore):
+    """A batch that is on its way."""
+
     async def wait(self, timeout: float | None = None) -> Result:
+        """Return the result if every part was applied. Otherwise raise an Error that has the result.
+
+        At the timeout, which is the client's by default, parts that cannot have been applied are taken
+        back. The others give OutcomeUnknown and stay open: call wait again for their result.
+        """
         return await self._wait(timeout)
 
 
 class Batch(BatchCore):
+    """Mutations of any states and keys. What belongs to one shard is applied as a whole.
+
+    Parts for different shards succeed or fail separately. A batch is sent once.
+    """
+
     async def start(self) -> Pending:
+        """Send the batch without waiting for its result. If this raises, nothing was sent.
+
+        Batches that are started one after the other take effect in that order at each shard.
+        """
         return Pending(self, await self._start())
 
     async def commit(self) -> Result:
+        """Start the batch and wait for it."""
         return await self._commit()
 
 
@@ -379,57 +532,84 @@ class OwnedBatch(OwnedBatchCore, Batch):
     """A batch of an Owner. Its mutations must be in the owner's key groups."""
 
     def start(self) -> Coroutine[Any, Any, Pending]:
+        """Send the batch as Batch.start does. If that is cancelled, no later position passes this one."""
         self._announce()
         return super().start()
 
     def commit(self) -> Coroutine[Any, Any, Result]:
+        """Start the batch and wait for it. After a cancellation, call Owner.reload."""
         self._announce()
         return super().commit()
 
 
 class ReadBatch(ReadBatchCore):
+    """Queries of any states and keys. All shards are asked at once, each at an instant of its own.
+
+    The queries of one shard are answered from one instant if they are at most 1,000 and their answers
+    fit in 16 MiB.
+    """
+
     async def run(self) -> None:
+        """Read. If queries fail this raises the first error, and the others have their answers."""
         await self._run()
 
 
 class Client:
-    """As keelstate.Client with `direct`. Tasks may share it."""
+    """A client of one cluster. Tasks may share it. It connects at the first call.
+
+    `endpoints` are gRPC addresses, as a list or separated by commas; one is enough.
+    `certs_dir` turns on TLS; it is a directory from `keelctl certs client`.
+    `timeout` bounds each call with its retries, in seconds.
+    """
 
     def __init__(self, endpoints: str | Iterable[str], *, certs_dir: str | os.PathLike[str] | None = None,
                  timeout: float = 30.0) -> None:
         self._api = connect(endpoints, certs_dir, timeout, LoopWaiter(), direct=True)
 
     def keyspace(self, name: str, keys: Codec[K]) -> Keyspace[K]:
+        """Return a handle for the states whose keys have this codec. It makes no network call."""
         return Keyspace(self._api, name, keys)
 
     def broadcast(self, name: str, keys: Codec[K], values: Codec[V]) -> Broadcast[K, V]:
+        """Return a broadcast map. Its first write declares it."""
         return Broadcast(self._api, name, keys, values)
 
     async def operator_list(self, name: str, elements: Codec[V], *, parallelism: int | None = None,
                             distribution: str = "split") -> OperatorList[V]:
+        """Open an operator list. With a parallelism, declare it as split or union if it is new.
+
+        Another parallelism than the list's redistributes it atomically, and earlier handles are refused.
+        """
         info = await open_operator_list(self._api, name, elements, parallelism, distribution)
         return OperatorList(self._api, info, elements)
 
     async def commit(self, *mutations: state_pb2.Mutation,
                      conditions: Iterable[state_pb2.Precondition] = ()) -> None:
+        """Apply mutations of one key atomically, or raise PreconditionFailed."""
         await commit_one_key(self._api, mutations, conditions)
 
     def batch(self) -> Batch:
+        """Return an empty batch of writes."""
         return Batch(self._api)
 
     def read_batch(self) -> ReadBatch:
+        """Return an empty batch of reads."""
         return ReadBatch(self._api)
 
     async def flush(self, timeout: float | None = None) -> None:
+        """Wait until all batches that were started so far are resolved. Each Pending has its result."""
         await self._api.writer.flush(self._api.deadline(timeout))
 
     async def key_groups(self) -> int:
+        """Return the number of key groups, which never changes."""
         return await self._api.key_groups()
 
     async def share(self, worker: int, workers: int) -> range:
+        """Return the key groups of one of so many workers, counted from 0, as Flink divides them."""
         return await share(self._api, worker, workers)
 
     async def close(self) -> None:
+        """Batches that are still open fail."""
         await asyncio.to_thread(self._api.close)
 
     async def __aenter__(self) -> Self:
