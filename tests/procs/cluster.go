@@ -17,6 +17,8 @@ type Cluster struct {
 	NodeBinary, KeelctlBinary string
 	// Flags and Env apply to every node, from its next start.
 	Flags, Env []string
+	// Hidden applies Node.Hide to the nodes that are added.
+	Hidden bool
 	// Nodes are named n1, n2 and so on.
 	Nodes []*Node
 }
@@ -27,6 +29,11 @@ func (c *Cluster) Add(flags ...string) (*Node, error) {
 	n := &Node{ID: id, Dir: filepath.Join(c.Dir, id), Log: filepath.Join(c.Dir, id+".log"), Flags: flags, cluster: c}
 	if err := n.NewPorts(); err != nil {
 		return nil, err
+	}
+	if c.Hidden {
+		if _, err := n.Hide(); err != nil {
+			return nil, err
+		}
 	}
 	c.Nodes = append(c.Nodes, n)
 	return n, nil
