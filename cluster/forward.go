@@ -42,6 +42,9 @@ func (n *Node) Forward(ctx context.Context, to base.NodeID, method uint8, reques
 	return reply, err
 }
 
+// Tunnels carries the connections that nodes relay for clients.
+func (n *Node) Tunnels() transport.Tunnels { return n.transport.Tunnels() }
+
 // LeaderHint returns the node that probably leads a shard, or "".
 func (n *Node) LeaderHint(shard base.GroupID) base.NodeID { return n.leaderHint(shard) }
 

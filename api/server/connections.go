@@ -46,8 +46,11 @@ func (l listener) Accept() (net.Conn, error) {
 	}
 	c := l.s.newConnection(nc)
 	c.counted = nc
+	if l.s.relay != nil {
+		c.Conn = l.s.relay.Wrap(nc)
+	}
 	if store := l.s.opts.Certs; store != nil { // below the accounts, which count decrypted bytes
-		c.secured = store.Accept(nc, "h2")
+		c.secured = store.Accept(c.Conn, "h2")
 		c.Conn = c.secured
 	} else if len(l.s.opts.GRPC) > 0 {
 		nc.Establish() // custom credentials may hide the end of the handshake

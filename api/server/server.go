@@ -24,6 +24,7 @@ import (
 	"github.com/keelstate/keelstate/internal/net/audit"
 	"github.com/keelstate/keelstate/internal/net/certs"
 	"github.com/keelstate/keelstate/internal/net/connlimit"
+	"github.com/keelstate/keelstate/internal/net/relay"
 	quotas "github.com/keelstate/keelstate/internal/quota"
 	"github.com/keelstate/keelstate/internal/store/memory"
 )
@@ -120,6 +121,8 @@ type Server struct {
 	audit   *audit.Log
 	gate    *connlimit.Gate
 	calls   atomic.Int64 // of MaxCalls
+	// relay is nil if the backend has no tunnels.
+	relay *relay.Relay
 	// quotas is nil if the backend has none.
 	quotas *quotas.Manager
 	// jobs is nil if the backend shows none.
@@ -156,6 +159,9 @@ func New(b Backend, o Options) (*Server, error) {
 	s := &Server{backend: b, opts: o, logger: o.Logger, metrics: m, draining: make(chan struct{}), health: health.NewServer(),
 		answers: budget{limit: o.ReadBytes}, writes: budget{limit: o.WriteBytes, node: o.Memory}, outbox: outbox{CodecV2: nameCodec{encoding.GetCodecV2(proto.Name)}}}
 	s.audit, s.gate = audit.New(o.Logger), connlimit.New(connlimit.Default(o.MaxConnections), o.Logger)
+	if err := s.openRelay(); err != nil {
+		return nil, err
+	}
 	s.background = newBackgroundTurns()
 	o.Memory.Track(memory.Answers, s.answers.bytes)
 	o.Memory.Track(memory.PendingWrites, s.writes.bytes)
@@ -220,7 +226,10 @@ func New(b Backend, o Options) (*Server, error) {
 
 // Serve accepts connections until Drain or Stop; it closes the listener.
 func (s *Server) Serve(l net.Listener) error {
-	s.watchOnce.Do(func() { go s.watchStalls() })
+	s.watchOnce.Do(func() {
+		go s.watchStalls()
+		s.serveRelayed()
+	})
 	return s.grpc.Serve(listener{l, s})
 }
 

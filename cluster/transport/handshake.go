@@ -21,6 +21,7 @@ const (
 	laneAppend lane = 2 // log appends
 	laneCall   lane = 3 // node-level calls and InstallSnapshot
 	laneBulk   lane = 4 // one file stream
+	laneTunnel lane = 5 // one relayed connection of a client
 )
 
 func (l lane) String() string {
@@ -33,6 +34,8 @@ func (l lane) String() string {
 		return "call"
 	case laneBulk:
 		return "bulk"
+	case laneTunnel:
+		return "tunnel"
 	}
 	return "unknown"
 }
@@ -189,7 +192,7 @@ func (t *Transport) welcome(nc net.Conn) (h hello, restricted bool, err error) {
 	answer := hello{lane: h.lane, target: h.id.Node, id: own}
 	if h.target != own.Node {
 		err = fmt.Errorf("greeted by %s, which looks for node %s: this is %s: %w", h.id.Node, h.target, own.Node, base.ErrIdentity)
-	} else if h.lane < laneUrgent || h.lane > laneBulk {
+	} else if h.lane < laneUrgent || h.lane > laneTunnel {
 		err = fmt.Errorf("greeted by %s for lane %d: %w", h.id.Node, h.lane, base.ErrUnsupported)
 	} else {
 		restricted, err = t.judgePeer(h.id, true)

@@ -40,7 +40,7 @@ type Introducer interface {
 }
 
 func (t *Transport) introduces(c *wireConn) bool {
-	return t.opts.Introducer != nil && !c.limited && c.lane != laneBulk
+	return t.opts.Introducer != nil && !c.limited && c.lane != laneBulk && c.lane != laneTunnel
 }
 
 // connectAny tries the addresses of a node in turn: the likeliest may be that of a

@@ -63,7 +63,7 @@ func (t *Transport) admit(nc net.Conn) bool {
 	t.mu.Unlock()
 	return t.spawn(func() {
 		t.serveConn(nc, place.Establish)
-		_ = place.Close() // nc is closed already
+		place.Release() // nc is closed already, or handed over
 	})
 }
 
@@ -86,6 +86,12 @@ func (t *Transport) serveConn(nc net.Conn, established func()) {
 		return
 	}
 	established()
+	if h.lane == laneTunnel {
+		if limited || !t.handOver(nc) {
+			_ = nc.Close()
+		}
+		return
+	}
 	c := &serverConn{
 		wireConn: newWireConn(nc, h.lane, h.id, limited, round, t), t: t,
 		slots: make(chan struct{}, t.opts.MaxCalls), cancels: make(map[uint64]context.CancelFunc),

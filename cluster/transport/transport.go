@@ -34,6 +34,8 @@ type Transport struct {
 	fileServe chan struct{} // one slot per served file stream
 	fileFetch chan struct{} // one slot per opened file stream
 
+	takeTunnel atomic.Pointer[func(net.Conn)] // nil until Tunnels.Serve
+
 	mu struct {
 		sync.Mutex
 		started  bool

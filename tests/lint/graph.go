@@ -169,6 +169,7 @@ func mayImport() map[string][]string {
 		"internal/net/connlimit":          {},
 		"internal/net/distance":           {},
 		"internal/net/leaders":            {},
+		"internal/net/relay":              {"internal/net/connlimit"},
 		"internal/net/audit":              {"internal/net/certs"},
 		"cmd/internal/cliout":             {},
 		"cmd/internal/unheeded":           {},

@@ -40,6 +40,9 @@ type Gate struct {
 // New returns a gate that logs a reached limit at most once a minute.
 func New(l Limits, log *slog.Logger) *Gate { return &Gate{limits: l, log: log} }
 
+// Limits returns the bounds of the port.
+func (g *Gate) Limits() Limits { return g.limits }
+
 // Accept returns the listener's next connection for which there is room.
 func (g *Gate) Accept(l net.Listener) (*Conn, error) {
 	for {
@@ -131,10 +134,15 @@ func (c *Conn) Read(p []byte) (int, error) {
 	return n, err
 }
 
+// Release frees the connection's place, and leaves it open.
+func (c *Conn) Release() {
+	c.gate.mu.Lock()
+	defer c.gate.mu.Unlock()
+	c.releaseLocked()
+}
+
 // Close closes the connection and frees its place.
 func (c *Conn) Close() error {
-	c.gate.mu.Lock()
-	c.releaseLocked()
-	c.gate.mu.Unlock()
+	c.Release()
 	return c.Conn.Close()
 }
