@@ -34,9 +34,9 @@ public record Address(String host, int port) {
         return host.indexOf('_') < 0;
     }
 
-    /** What stands for the host where it must be standard. */
-    String standardHost() {
-        return withoutUnderscores(host);
+    /** The address in a form that gRPC accepts. It refuses the '_' in names such as Docker Compose gives. */
+    String authority() {
+        return withoutUnderscores(host.contains(":") ? "[" + host + "]" : host) + ":" + port;
     }
 
     private static String withoutUnderscores(String text) {

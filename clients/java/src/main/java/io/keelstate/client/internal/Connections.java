@@ -14,17 +14,22 @@ import java.util.Collection;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.concurrent.TimeUnit;
+import java.util.function.BiConsumer;
+import javax.annotation.Nullable;
 
-/** One channel for each address. */
+/** One channel for each way. */
 final class Connections {
     private static final Metadata.Key<String> CLUSTER = Metadata.Key.of("keelstate-cluster", Metadata.ASCII_STRING_MARSHALLER);
     /** A channel that has failed is replaced at this age, which is sooner than gRPC would connect again. */
     private static final long REDIAL_MILLIS = 100;
+    /** How long a channel that is no longer wanted outlasts its calls. A search may be about to choose it. */
+    private static final long LINGER_MILLIS = 1000;
 
     private final Loop loop;
     private final Certificates certificates;
-    private final Map<String, Connection> open = new HashMap<>();
+    private final Map<Way, Connection> open = new HashMap<>();
     private String cluster;
+    private long heard;
     private boolean closed;
 
     /** What becomes of a call. */
@@ -44,11 +49,18 @@ final class Connections {
         final ManagedChannel channel;
         final long created = Loop.now();
         boolean distrusted;
+        int calls;
+        long usedAt = created;
+        /** When it was last seen in another state than connecting. */
+        long settledAt = created;
+        /** Why the client has closed it. */
+        @Nullable
+        String dropped;
 
-        Connection(Address address) {
-            this.address = address;
+        Connection(Way way) {
+            address = Address.parse(way.address());
             tls = certificates == null ? null : certificates.current(address);
-            channel = dial(address, tls);
+            channel = dial(way, tls);
         }
 
         boolean worn() {
@@ -71,8 +83,9 @@ final class Connections {
     }
 
     /** Starts a call. The listener runs on the loop, and never before this returns. */
-    <Q, A> ClientCall<Q, A> start(String address, MethodDescriptor<Q, A> method, CallOptions options, Listener<A> listener) {
-        Connection connection = connection(address);
+    <Q, A> ClientCall<Q, A> start(Way way, MethodDescriptor<Q, A> method, CallOptions options, Listener<A> listener) {
+        Connection connection = connection(way);
+        connection.calls++;
         ClientCall<Q, A> call = connection.channel.newCall(method, options);
         Metadata headers = new Metadata();
         if (cluster != null) {
@@ -81,6 +94,7 @@ final class Connections {
         call.start(new ClientCall.Listener<>() {
             @Override
             public void onMessage(A message) {
+                heard++;
                 call.request(1);
                 listener.message(message);
             }
@@ -92,7 +106,12 @@ final class Connections {
 
             @Override
             public void onClose(Status status, Metadata trailers) {
-                Failure failure = status.isOk() ? null : Failure.of(status, trailers, address);
+                Failure failure = status.isOk() ? null : Failure.of(status, trailers, way);
+                if (failure != null && failure.is("unavailable") && connection.dropped != null) {
+                    failure = Failure.unavailable(way, connection.dropped);
+                }
+                connection.calls--;
+                connection.usedAt = Loop.now();
                 connection.distrusted |= failure != null && failure.is("unauthenticated");
                 listener.ended(failure);
             }
@@ -102,21 +121,66 @@ final class Connections {
     }
 
     /** Starts a call that has one request. */
-    <Q, A> ClientCall<Q, A> ask(String address, MethodDescriptor<Q, A> method, Q request, CallOptions options, Listener<A> listener) {
-        ClientCall<Q, A> call = start(address, method, options, listener);
+    <Q, A> ClientCall<Q, A> ask(Way way, MethodDescriptor<Q, A> method, Q request, CallOptions options,
+            Listener<A> listener) {
+        ClientCall<Q, A> call = start(way, method, options, listener);
         call.sendMessage(request);
         call.halfClose();
         return call;
     }
 
-    /** Closes the connections to all other addresses. */
-    void retain(Collection<String> addresses) {
-        open.entrySet().removeIf(entry -> {
-            boolean gone = !addresses.contains(entry.getKey());
-            if (gone) {
-                entry.getValue().channel.shutdownNow();
+    /** Makes a call that has one request and one answer. {@code done} gets an answer or a failure. */
+    <Q, A> void once(Way way, MethodDescriptor<Q, A> method, Q request, long millis, BiConsumer<A, Failure> done) {
+        CallOptions options = CallOptions.DEFAULT.withDeadlineAfter(millis, TimeUnit.MILLISECONDS);
+        ask(way, method, request, options, new Listener<>() {
+            @Nullable
+            private A answer;
+
+            @Override
+            public void message(A message) {
+                answer = message;
             }
-            return gone;
+
+            @Override
+            public void ended(Failure failure) {
+                done.accept(answer, failure == null && answer == null ? Failure.silent(way) : failure);
+            }
+        });
+    }
+
+    /** Counts the messages from all nodes. */
+    long heard() {
+        return heard;
+    }
+
+    /** Fails the calls on a way, with an unknown outcome. The next one connects again. */
+    void drop(Way way, String why) {
+        Connection connection = open.remove(way);
+        if (connection != null) {
+            connection.dropped = why;
+            connection.channel.shutdownNow();
+        }
+    }
+
+    /** Lets the next call connect at once if the last attempt to connect has failed. */
+    void skipBackoff(Way way) {
+        Connection connection = open.get(way);
+        if (connection != null && connection.channel.getState(false) == ConnectivityState.TRANSIENT_FAILURE) {
+            drop(way, "cannot connect");
+        }
+    }
+
+    /** Closes the connections that are of no more use. */
+    void sweep(long now, Collection<Way> wanted) {
+        Map.copyOf(open).forEach((way, connection) -> {
+            if (connection.channel.getState(false) != ConnectivityState.CONNECTING) {
+                connection.settledAt = now;
+            }
+            if (now - connection.settledAt > Limits.ATTEMPT_MILLIS) { // gRPC would wait for the peer's greeting forever
+                drop(way, "no answer");
+            } else if (connection.calls == 0 && now - connection.usedAt >= LINGER_MILLIS && !wanted.contains(way)) {
+                drop(way, "no longer in use");
+            }
         });
     }
 
@@ -129,14 +193,14 @@ final class Connections {
         return open.values().stream().allMatch(connection -> connection.channel.isTerminated());
     }
 
-    private Connection connection(String address) {
-        Connection connection = open.get(address);
+    private Connection connection(Way way) {
+        Connection connection = open.get(way);
         if (connection == null || !closed && connection.worn()) {
             if (connection != null) {
                 connection.channel.shutdownNow();
             }
-            connection = new Connection(Address.parse(address));
-            open.put(address, connection);
+            connection = new Connection(way);
+            open.put(way, connection);
             if (closed) {
                 connection.channel.shutdownNow();
             }
@@ -144,11 +208,9 @@ final class Connections {
         return connection;
     }
 
-    private ManagedChannel dial(Address address, SslContext tls) {
-        NettyChannelBuilder builder = (address.isStandard()
-                ? NettyChannelBuilder.forAddress(address.host(), address.port()) : UnderscoreHost.channel(address))
+    private ManagedChannel dial(Way way, @Nullable SslContext tls) {
+        NettyChannelBuilder builder = Resolver.channel(way)
                 .executor(loop)
-                .proxyDetector(node -> null) // the JVM's proxy is for other traffic, such as that to S3
                 .disableRetry()
                 .disableServiceConfigLookUp()
                 .maxInboundMessageSize(Limits.MESSAGE_BYTES)

@@ -33,6 +33,7 @@ public final class Engine {
     private final Room room;
     private final Writes writes;
     private final Reads reads;
+    private final Silence silence;
     /** The open calls other than reads and writes. */
     private final Set<CompletableFuture<?>> others = new HashSet<>();
     /** Guarded by this, so that no task is queued behind the closing one. */
@@ -44,6 +45,7 @@ public final class Engine {
         room = new Room(settings.maxPendingBytes());
         writes = new Writes(network, settings, room);
         reads = new Reads(network);
+        silence = new Silence(network);
         network.loop.every(TICK_MILLIS, this::tick);
     }
 
@@ -175,10 +177,11 @@ public final class Engine {
 
     private void tick() {
         long now = Loop.now();
-        network.router.tick(now);
+        network.tick(now);
         writes.tick(now);
         reads.tick(now);
         others.removeIf(CompletableFuture::isDone);
+        silence.tick(now, !others.isEmpty() || writes.busy() || reads.busy() || network.router.hasWaiters());
     }
 
     private void shutDown() {
@@ -188,6 +191,7 @@ public final class Engine {
         });
         reads.close();
         network.router.close();
+        network.ways.close();
         others.forEach(future -> future.completeExceptionally(Failure.CLOSED.with(Outcome.UNKNOWN).exception()));
     }
 

@@ -4,14 +4,21 @@ import com.google.protobuf.Any;
 import com.google.protobuf.InvalidProtocolBufferException;
 import io.grpc.Metadata;
 import io.grpc.Status;
+import io.grpc.netty.shaded.io.netty.handler.proxy.ProxyConnectException;
 import io.grpc.protobuf.StatusProto;
 import io.keelstate.client.KeelException;
 import io.keelstate.client.Outcome;
 import java.security.cert.CertificateException;
+import java.util.Map;
+import java.util.Objects;
+import java.util.stream.Collectors;
 import keelstate.v1.Common.ErrorDetail;
 
 /** Why an attempt failed. The reasons are those of docs/errors.md. */
 record Failure(String reason, Outcome outcome, boolean retryable, String field, String text, String leaderHint, long retryAfter) {
+    private static final String CHECK_ADDRESS =
+            "; check that the node runs, and that this is its gRPC address and not its HTTP or Raft address";
+    private static final String NO_NODE = "; check that this is the gRPC address of a Keelstate node";
     static final Failure CLOSED = of("closed", "the client is closed; build a new one");
 
     static Failure of(String reason, String text) {
@@ -22,8 +29,23 @@ record Failure(String reason, Outcome outcome, boolean retryable, String field, 
         return new Failure(reason, outcome, true, "", text, "", 0);
     }
 
-    static Failure silent(String address) {
-        return transientOne("deadline", Outcome.UNKNOWN, "no answer from " + address);
+    static Failure silent(Way way) {
+        return transientOne("deadline", Outcome.UNKNOWN, "no answer from " + way);
+    }
+
+    static Failure unavailable(Way way, String why) {
+        return transientOne("unavailable", Outcome.UNKNOWN, way + ": " + printable(why));
+    }
+
+    /** Names each way, and why it failed. */
+    static String list(Map<Way, Failure> failures) {
+        return failures.entrySet().stream().map(entry -> entry.getValue().at(entry.getKey()))
+                .collect(Collectors.joining("; "));
+    }
+
+    /** Keeps what a peer has sent from acting on a terminal or a log. */
+    static String printable(String text) {
+        return text.replaceAll("[\\p{Cc}\\p{Cf}]", "?");
     }
 
     /** The end of a call's time; {@code why} is what kept it waiting, or null. */
@@ -36,39 +58,59 @@ record Failure(String reason, Outcome outcome, boolean retryable, String field, 
                 + (why == null ? "" : "; last failure: " + why.reason + ": " + why.text));
     }
 
-    static Failure of(ErrorDetail detail, String address) {
+    static Failure of(ErrorDetail detail, Way way) {
         Outcome outcome = switch (detail.getOutcome()) {
             case OUTCOME_NOT_APPLIED -> Outcome.NOT_APPLIED;
             case OUTCOME_APPLIED -> Outcome.APPLIED;
             default -> Outcome.UNKNOWN;
         };
         String hint = detail.getHint().isEmpty() ? remedy(detail.getReason()) : detail.getHint();
-        String text = detail.getMessage() + (detail.getMessage().contains(hint) ? "" : "; " + hint) + " (at " + address + ")";
+        String text = detail.getMessage() + (detail.getMessage().contains(hint) ? "" : "; " + hint) + " (at " + way + ")";
         return new Failure(detail.getReason(), outcome, detail.getRetryable(), detail.getField(), text, detail.getLeaderHint(),
                 detail.getRetryAfterMs());
     }
 
-    static Failure of(Status status, Metadata trailers, String address) {
+    static Failure of(Status status, Metadata trailers, Way way) {
         ErrorDetail detail = detailOf(status, trailers);
         if (detail != null) {
-            return of(detail, address);
+            return of(detail, way);
         }
         String distrust = distrust(status.getCause());
         if (distrust != null) {
-            return of("unauthenticated", distrust + " (at " + address + ")");
+            return of("unauthenticated", distrust + " (at " + way + ")");
         }
-        String text = address + ": " + (status.getDescription() == null ? status.getCode() : status.getDescription())
-                + (status.getCause() == null ? "" : ": " + status.getCause());
+        String text = way + ": " + printable(describe(status));
         return switch (status.getCode()) {
-            case DEADLINE_EXCEEDED -> silent(address);
-            case UNIMPLEMENTED -> of("unsupported", text + "; check that this is the gRPC address of a Keelstate node");
+            case DEADLINE_EXCEEDED -> silent(way);
+            case UNIMPLEMENTED -> of("unsupported", text + NO_NODE);
             case PERMISSION_DENIED -> of("permission_denied", text);
             case UNAUTHENTICATED -> of("unauthenticated", text);
             case RESOURCE_EXHAUSTED -> of("too_large", text).with(Outcome.UNKNOWN);
             // grpc-java reports a broken connection under several codes.
-            default -> transientOne("unavailable", Outcome.UNKNOWN, text
-                    + "; check that the node runs, and that this is its gRPC address and not its HTTP or Raft address");
+            default -> transientOne("unavailable", Outcome.UNKNOWN, text + CHECK_ADDRESS);
         };
+    }
+
+    /** The text as an item of a {@link #list}. */
+    String at(Way way) {
+        String why = text.replace(CHECK_ADDRESS, "").replace(" (at " + way + ")", "").replace(" from " + way, "");
+        return why.startsWith(way + ": ") ? why : way + ": " + why;
+    }
+
+    /** This failure, with a text that speaks of all. */
+    Failure among(Map<Way, Failure> all) {
+        String listed = list(all) + (text.endsWith(CHECK_ADDRESS) ? CHECK_ADDRESS : "");
+        return new Failure(reason, outcome, retryable, field, listed, leaderHint, retryAfter);
+    }
+
+    /** Some other gRPC or HTTP service has answered. */
+    boolean isStranger() {
+        return is("unsupported") && text.endsWith(NO_NODE);
+    }
+
+    /** The way may be at fault. */
+    boolean unreached() {
+        return is("unavailable") || is("deadline");
     }
 
     boolean is(String other) {
@@ -114,6 +156,17 @@ record Failure(String reason, Outcome outcome, boolean retryable, String field, 
 
     private int rank() {
         return is("not_leader") || is("session_order") ? 0 : is("deadline") ? 1 : 2;
+    }
+
+    private static String describe(Status status) {
+        Throwable cause = status.getCause();
+        if (cause instanceof ProxyConnectException) {
+            String[] parts = String.valueOf(cause.getMessage()).split(", status: (?=[45])", 2);
+            return parts.length == 2 ? "the endpoint answered " + parts[1]
+                    : "the endpoint does not relay; it must be a running node of a cluster at version 5";
+        }
+        return (status.getDescription() == null ? status.getCode() : status.getDescription())
+                + (cause == null ? "" : ": " + Objects.requireNonNullElse(cause.getMessage(), cause));
     }
 
     private static String remedy(String reason) {

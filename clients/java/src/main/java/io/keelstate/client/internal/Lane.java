@@ -53,7 +53,7 @@ final class Lane {
         this.session = session;
         this.network = network;
         this.shard = shard;
-        pacer = new Pacer(network.router);
+        pacer = new Pacer(network);
     }
 
     /** Takes a part whose number is not below any other here. {@link #advance} sends it. */
@@ -64,7 +64,7 @@ final class Lane {
 
     /** What holds the lane up. */
     Failure why() {
-        return pacer.why() != null || route == null ? pacer.why() : Failure.silent(route.address());
+        return pacer.why() != null || route == null ? pacer.why() : pacer.silence(route);
     }
 
     /** Sends what may be sent, or begins the pause before a retry. */
@@ -87,9 +87,10 @@ final class Lane {
     /** Takes the requests back from a node that keeps them without an answer. */
     void tick(long now) {
         if (inFlight > 0 && pacer.overdue(route, progress, now)) {
-            LOG.warn("{} gave no answer to {} writes for shard {} in time; trying again", route.address(), inFlight, shard.id());
+            LOG.warn("{} gave no answer to {} writes for shard {} in time; trying again",
+                    route.way(), inFlight, shard.id());
             window.forEach(this::abandon);
-            pacer.failed(route, Failure.silent(route.address()));
+            pacer.failed(route, Failure.silent(route.way()));
         }
         if (withdrawn) { // or they would pile up behind a part in doubt
             withdrawn = false;
@@ -138,6 +139,9 @@ final class Lane {
 
     /** A retry probes with one part, which leaves few in doubt if the shard map changes meanwhile. */
     private boolean hasRoom() {
+        if (inFlight > 0 && route != null && !route.way().equals(network.ways.to(route.node()))) {
+            return false; // the old way drains first, so that nothing overtakes it
+        }
         return window.isEmpty() || !pacer.retrying() && !window.peekLast().gate && window.size() < WINDOW && bytesInFlight < WINDOW_BYTES;
     }
 
@@ -157,7 +161,7 @@ final class Lane {
             progress = Loop.now();
         }
         Route to = route;
-        if (to.address() == null) {
+        if (!to.dialable()) {
             pacer.failed(to, to.unreachable());
             broken = true;
             return;
@@ -170,7 +174,7 @@ final class Lane {
                 .setAtomic(part.call.atomic);
         part.ops.forEach(op -> request.addMutations(op.wire()));
         part.call.checks.forEach(check -> request.addPreconditions(check.wire()));
-        part.ticket = network.write(to.address(), part.bytes, request, (result, failure) -> answer(part, to, result, failure));
+        part.ticket = network.write(to.way(), part.bytes, request, (result, failure) -> answer(part, to, result, failure));
         inFlight++;
         bytesInFlight += part.bytes;
     }
@@ -204,7 +208,7 @@ final class Lane {
         } else {
             network.saw(result.getToken());
             if (result.hasError()) {
-                refused(part, from, Failure.of(result.getError(), from.address()), result.getReplayed());
+                refused(part, from, Failure.of(result.getError(), from.way()), result.getReplayed());
             } else {
                 pacer.answered(from);
                 throttling.applied(progress);

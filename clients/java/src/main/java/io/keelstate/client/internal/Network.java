@@ -4,6 +4,7 @@ import io.grpc.MethodDescriptor;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.function.BiConsumer;
+import java.util.stream.Stream;
 import keelstate.v1.Common.Token;
 import keelstate.v1.StateGrpc;
 import keelstate.v1.StateOuterClass.ReadBatch;
@@ -23,19 +24,34 @@ final class Network {
     private static final Pipe.Wire<ReadRequest, ReadResult, ReadBatch, ReadResults> READS = new Pipe.Wire<>(
             StateGrpc.getReadStreamMethod(), requests -> ReadBatch.newBuilder().addAllRequests(requests).build(),
             ReadResults::getResultsList, ReadResult::getTag);
+    private static final long SWEEP_MILLIS = 1000;
 
     final Loop loop = new Loop();
     final Connections connections;
+    final Ways ways;
     final Calls calls;
     final Router router;
     final Positions positions = new Positions();
-    private final Map<String, Pipe<WriteRequest, WriteResult, WriteBatch, WriteResults>> writePipes = new HashMap<>();
-    private final Map<String, Pipe<ReadRequest, ReadResult, ReadBatch, ReadResults>> readPipes = new HashMap<>();
+    private final Map<Way, Pipe<WriteRequest, WriteResult, WriteBatch, WriteResults>> writePipes = new HashMap<>();
+    private final Map<Way, Pipe<ReadRequest, ReadResult, ReadBatch, ReadResults>> readPipes = new HashMap<>();
+    private long sweptAt;
 
     Network(Settings settings, Runnable mapChanged) {
         connections = new Connections(loop, settings.tls() == null ? null : new Certificates(settings.tls()));
-        calls = new Calls(loop, connections, settings.endpoints());
-        router = new Router(loop, connections, calls, settings.endpoints(), settings.timeoutMillis(), mapChanged);
+        ways = new Ways(loop, connections, settings.endpoints());
+        calls = new Calls(loop, connections, ways);
+        router = new Router(loop, connections, calls, ways, settings.timeoutMillis(), mapChanged);
+    }
+
+    void tick(long now) {
+        router.tick(now);
+        ways.tick(now);
+        if (now - sweptAt >= SWEEP_MILLIS) {
+            sweptAt = now;
+            Stream.of(writePipes, readPipes).forEach(pipes -> pipes.entrySet()
+                    .removeIf(pipe -> !ways.all().contains(pipe.getKey()) && pipe.getValue().closeIfIdle()));
+            connections.sweep(now, ways.all());
+        }
     }
 
     /** Calls any node once the cluster is known, so that the call carries its id. */
@@ -55,13 +71,13 @@ final class Network {
         positions.saw(token);
     }
 
-    Pipe.Ticket write(String address, int bytes, WriteRequest.Builder request, BiConsumer<WriteResult, Failure> done) {
-        return writePipes.computeIfAbsent(address, key -> new Pipe<>(loop, connections, address, WRITES))
+    Pipe.Ticket write(Way way, int bytes, WriteRequest.Builder request, BiConsumer<WriteResult, Failure> done) {
+        return writePipes.computeIfAbsent(way, key -> new Pipe<>(loop, connections, way, WRITES))
                 .send(bytes, tag -> request.setTag(tag).build(), done);
     }
 
-    Pipe.Ticket read(String address, int bytes, ReadRequest.Builder request, BiConsumer<ReadResult, Failure> done) {
-        return readPipes.computeIfAbsent(address, key -> new Pipe<>(loop, connections, address, READS))
+    Pipe.Ticket read(Way way, int bytes, ReadRequest.Builder request, BiConsumer<ReadResult, Failure> done) {
+        return readPipes.computeIfAbsent(way, key -> new Pipe<>(loop, connections, way, READS))
                 .send(bytes, tag -> request.setTag(tag).build(), done);
     }
 }

@@ -14,13 +14,15 @@ final class Pacer {
     private static final long LEADER_GRACE_MILLIS = 500;
 
     private final Router router;
+    private final Ways ways;
     private final Set<String> strangers = new HashSet<>();
     private int retries;
     private long pause;
     private Failure why;
 
-    Pacer(Router router) {
-        this.router = router;
+    Pacer(Network network) {
+        router = network.router;
+        ways = network.ways;
     }
 
     /** From 20 to 200 ms, with jitter of a half. */
@@ -34,12 +36,24 @@ final class Pacer {
         return why;
     }
 
+    /** What holds up a request that is in flight. */
+    Failure silence(Route route) {
+        return ways.explained(route.node(), Failure.silent(route.way())).orBetter(why);
+    }
+
+    /** Whether a read or scan should make another attempt. */
+    boolean worthRepeating(Route route, Failure failure) {
+        return failure.turnedAway() ? !hopeless(route, failure) : failure.repeatable() || failure.is("rolled_back")
+                || failure.isStranger() && !ways.settled(route.node(), route.way());
+    }
+
     boolean retrying() {
         return retries > 0;
     }
 
     void answered(Route route) {
         router.answered(route);
+        ways.answered(route.node());
         strangers.clear();
         retries = 0;
         why = null;
@@ -52,7 +66,7 @@ final class Pacer {
 
     /** Whether every replica has now turned the client away, so that another attempt is of no use. */
     boolean hopeless(Route route, Failure failure) {
-        if (!failure.turnedAway()) {
+        if (!failure.turnedAway() || !ways.settled(route.node(), route.way())) {
             return false;
         }
         strangers.add(route.node());
@@ -60,7 +74,8 @@ final class Pacer {
     }
 
     void failed(Route route, Failure failure) {
-        why = failure.orBetter(why);
+        ways.failed(route.way(), failure);
+        why = ways.explained(route.node(), failure).orBetter(why);
         long wait = Math.max(backoff(retries), failure.retryAfter());
         switch (failure.reason()) {
             case "session_order" -> wait = retries == 0 ? 0 : wait; // the predecessor's refusal decides

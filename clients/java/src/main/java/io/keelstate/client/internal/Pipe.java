@@ -21,7 +21,7 @@ import java.util.function.ToLongFunction;
 final class Pipe<Q, A, QB, AB> {
     private final Loop loop;
     private final Connections connections;
-    private final String address;
+    private final Way way;
     private final Wire<Q, A, QB, AB> wire;
     private final ArrayDeque<Exchange> queue = new ArrayDeque<>();
     private final Map<Long, Exchange> pending = new HashMap<>();
@@ -72,10 +72,10 @@ final class Pipe<Q, A, QB, AB> {
         }
     }
 
-    Pipe(Loop loop, Connections connections, String address, Wire<Q, A, QB, AB> wire) {
+    Pipe(Loop loop, Connections connections, Way way, Wire<Q, A, QB, AB> wire) {
         this.loop = loop;
         this.connections = connections;
-        this.address = address;
+        this.way = way;
         this.wire = wire;
     }
 
@@ -93,8 +93,17 @@ final class Pipe<Q, A, QB, AB> {
         return exchange;
     }
 
+    /** Ends the stream if no request waits, and returns whether it has. The pipe is then of no more use. */
+    boolean closeIfIdle() {
+        boolean idle = queue.isEmpty() && pending.isEmpty();
+        if (idle && call != null) {
+            call.cancel("the client takes another way", null);
+        }
+        return idle;
+    }
+
     private void open() {
-        call = connections.start(address, wire.method(), CallOptions.DEFAULT, new Connections.Listener<>() {
+        call = connections.start(way, wire.method(), CallOptions.DEFAULT, new Connections.Listener<>() {
             @Override
             public void message(AB batch) {
                 for (A answer : wire.unpack().apply(batch)) {
@@ -112,7 +121,7 @@ final class Pipe<Q, A, QB, AB> {
 
             @Override
             public void ended(Failure failure) {
-                fail(failure != null ? failure : Failure.transientOne("unavailable", Outcome.UNKNOWN, address + " ended the stream"));
+                fail(failure != null ? failure : Failure.unavailable(way, "the node ended the stream"));
             }
         });
     }

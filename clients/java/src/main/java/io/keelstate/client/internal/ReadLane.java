@@ -38,7 +38,7 @@ final class ReadLane {
     ReadLane(Network network, Shard shard) {
         this.network = network;
         this.shard = shard;
-        pacer = new Pacer(network.router);
+        pacer = new Pacer(network);
     }
 
     void add(Read read) {
@@ -65,14 +65,19 @@ final class ReadLane {
         });
     }
 
+    boolean busy() {
+        return !waiting.isEmpty() || !flying.isEmpty();
+    }
+
     void tick(long now) {
         for (Request request : List.copyOf(flying)) {
             if (pacer.overdue(request.route, request.started, now)) {
                 request.ticket.drop();
                 flying.remove(request);
-                retry(request, Failure.silent(request.route.address()));
+                retry(request, Failure.silent(request.route.way()));
             } else {
-                request.reads.forEach(read -> expire(read, now, Failure.silent(request.route.address()).orBetter(pacer.why())));
+                Failure why = pacer.silence(request.route);
+                request.reads.forEach(read -> expire(read, now, why));
             }
         }
         waiting.removeIf(read -> expire(read, now, pacer.why()));
@@ -126,7 +131,7 @@ final class ReadLane {
         }
         Route route = network.router.route(shard.lo());
         request.route = route;
-        if (route.address() == null) {
+        if (!route.dialable()) {
             retry(request, route.unreachable());
             return;
         }
@@ -137,7 +142,7 @@ final class ReadLane {
             wire.getReplicaBuilder().setAtLeast(position);
         }
         flying.add(request);
-        request.ticket = network.read(route.address(), bytes, wire, (result, failure) -> answer(request, result, failure));
+        request.ticket = network.read(route.way(), bytes, wire, (result, failure) -> answer(request, result, failure));
     }
 
     private void answer(Request request, ReadResult result, Failure streamFailure) {
@@ -145,9 +150,9 @@ final class ReadLane {
         if (result == null) {
             failed(request, streamFailure, true);
         } else if (result.hasError()) {
-            failed(request, Failure.of(result.getError(), request.route.address()), false);
+            failed(request, Failure.of(result.getError(), request.route.way()), false);
         } else if (result.getAnswersCount() != request.reads.size()) {
-            failed(request, Failure.of("internal", request.route.address() + " answered another number of queries"), false);
+            failed(request, Failure.of("internal", request.route.way() + " answered another number of queries"), false);
         } else {
             pacer.answered(request.route);
             distance.answered(Loop.now() - request.started, Loop.now());
@@ -169,14 +174,13 @@ final class ReadLane {
             read.alone = true; // the other answers may have taken its room
             waiting.add(read);
         } else {
-            read.fail(Failure.of(answer.getError(), request.route.address()));
+            read.fail(Failure.of(answer.getError(), request.route.way()));
         }
     }
 
     private void failed(Request request, Failure failure, boolean ofStream) {
-        boolean again = failure.turnedAway() ? !pacer.hopeless(request.route, failure)
-                : failure.repeatable() || failure.is("rolled_back")
-                        || ofStream && ++request.reads.get(0).brokenStreams < MAX_BROKEN_STREAMS;
+        boolean again = pacer.worthRepeating(request.route, failure)
+                || ofStream && !failure.turnedAway() && ++request.reads.get(0).brokenStreams < MAX_BROKEN_STREAMS;
         if (again) {
             retry(request, failure);
         } else if (request.reads.size() == 1 || failure.turnedAway()) {

@@ -9,10 +9,10 @@ import java.util.Map;
 /** Hands each query to the lane of its shard. */
 final class Reads {
     private final Network network;
-    private final Map<Way, ReadLane> lanes = new HashMap<>();
+    private final Map<Kind, ReadLane> lanes = new HashMap<>();
 
     /** Background reads have lanes of their own, so that no other read waits behind their large answers. */
-    private record Way(long shard, boolean background) {}
+    private record Kind(long shard, boolean background) {}
 
     Reads(Network network) {
         this.network = network;
@@ -25,8 +25,8 @@ final class Reads {
                 return;
             }
             Shard shard = network.router.map().ofHash(read.hash);
-            Way way = new Way(shard.id(), read.query.getBranch().getBackground());
-            lanes.computeIfAbsent(way, key -> new ReadLane(network, shard)).add(read);
+            Kind kind = new Kind(shard.id(), read.query.getBranch().getBackground());
+            lanes.computeIfAbsent(kind, key -> new ReadLane(network, shard)).add(read);
         });
     }
 
@@ -40,6 +40,10 @@ final class Reads {
             }
         }
         moved.forEach(this::read);
+    }
+
+    boolean busy() {
+        return lanes.values().stream().anyMatch(ReadLane::busy);
     }
 
     void tick(long now) {

@@ -1,14 +1,14 @@
 package io.keelstate.client.internal;
 
 import io.grpc.CallOptions;
+import io.grpc.ClientCall;
 import io.keelstate.client.Outcome;
 import java.util.ArrayDeque;
 import java.util.HashMap;
-import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
-import java.util.Set;
 import java.util.function.Consumer;
+import javax.annotation.Nullable;
 import keelstate.v1.ClusterGrpc;
 import keelstate.v1.ClusterOuterClass.GetTopologyRequest;
 import keelstate.v1.ClusterOuterClass.Topology;
@@ -21,7 +21,7 @@ final class Router {
     private final Loop loop;
     private final Connections connections;
     private final Calls calls;
-    private final List<String> endpoints;
+    private final Ways ways;
     private final long timeout;
     private final Runnable onChange;
     private final ArrayDeque<Waiter> waiters = new ArrayDeque<>();
@@ -33,23 +33,32 @@ final class Router {
     private int refreshes;
     private long revision;
     private long barrier;
+    @Nullable
+    private Watch watch;
 
-    /** Where an attempt goes. The address is null if the node has none. */
-    record Route(Shard shard, long incarnation, String node, String address) {
+    /** Where an attempt goes. */
+    record Route(Shard shard, long incarnation, String node, Way way) {
+        boolean dialable() {
+            return !way.equals(Way.NONE);
+        }
+
         Failure unreachable() {
             return Failure.transientOne("unavailable", Outcome.NOT_APPLIED, "node " + node + " of shard " + shard.id()
                     + " has no address that the client can dial; see keelctl node list");
         }
     }
 
+    private record Watch(Way way, ClientCall<?, ?> call) {
+    }
+
     private record Waiter(long deadline, Consumer<Failure> then) {
     }
 
-    Router(Loop loop, Connections connections, Calls calls, List<String> endpoints, long timeout, Runnable onChange) {
+    Router(Loop loop, Connections connections, Calls calls, Ways ways, long timeout, Runnable onChange) {
         this.loop = loop;
         this.connections = connections;
         this.calls = calls;
-        this.endpoints = endpoints;
+        this.ways = ways;
         this.timeout = timeout;
         this.onChange = onChange;
     }
@@ -69,7 +78,14 @@ final class Router {
         fetchFirst();
     }
 
+    boolean hasWaiters() {
+        return !waiters.isEmpty();
+    }
+
     void tick(long now) {
+        if (watch != null && !ways.all().contains(watch.way())) {
+            watch.call().cancel("the client takes another way", null);
+        }
         while (!waiters.isEmpty() && waiters.peek().deadline() <= now) {
             waiters.remove().then().accept(Failure.expired(calls.lastFailure()));
         }
@@ -109,7 +125,7 @@ final class Router {
             return;
         }
         fetching = true;
-        calls.once(address(++refreshes), ClusterGrpc.getGetTopologyMethod(), GetTopologyRequest.getDefaultInstance(), 2000,
+        calls.once(way(++refreshes), ClusterGrpc.getGetTopologyMethod(), GetTopologyRequest.getDefaultInstance(), 2000,
                 (topology, failure) -> {
                     fetching = false;
                     if (failure == null) {
@@ -121,11 +137,11 @@ final class Router {
     /** Picks the believed leader of a key group's shard, or else its replicas in turn. */
     Route route(int group) {
         Shard shard = map.ofGroup(group);
-        String node = leaders.get(shard.id());
+        String node = leaders.getOrDefault(shard.id(), "");
         if (!map.addresses.containsKey(node) && !shard.replicas().isEmpty()) {
             node = shard.replicas().get(Math.floorMod(turns.merge(shard.id(), 1, Integer::sum), shard.replicas().size()));
         }
-        return new Route(shard, map.incarnation, node, map.addresses.get(node));
+        return new Route(shard, map.incarnation, node, ways.to(node));
     }
 
     void answered(Route route) {
@@ -182,17 +198,14 @@ final class Router {
 
     private void adopt(ShardMap next) {
         if (map == null) {
-            loop.execute(() -> watch(0));
+            loop.execute(() -> watch(ways.all().indexOf(calls.order().get(0))));
             loop.every(REFRESH_MILLIS, this::refresh);
         }
         map = next;
         connections.belongTo(next.cluster);
         leaders.keySet().retainAll(next.shards.keySet());
         turns.keySet().retainAll(next.shards.keySet());
-        Set<String> known = new LinkedHashSet<>(endpoints);
-        known.addAll(next.addresses.values());
-        calls.use(List.copyOf(known));
-        connections.retain(known);
+        ways.use(next.addresses);
         onChange.run();
         release(null);
     }
@@ -203,13 +216,13 @@ final class Router {
         all.forEach(waiter -> waiter.then().accept(failure));
     }
 
-    private String address(int turn) {
-        return calls.addresses().get(Math.floorMod(turn, calls.addresses().size()));
+    private Way way(int turn) {
+        return ways.all().get(Math.floorMod(turn, ways.all().size()));
     }
 
     private void watch(int turn) {
-        connections.ask(address(turn), ClusterGrpc.getWatchTopologyMethod(), GetTopologyRequest.getDefaultInstance(), CallOptions.DEFAULT,
-                new Connections.Listener<>() {
+        ClientCall<?, ?> call = connections.ask(way(turn), ClusterGrpc.getWatchTopologyMethod(),
+                GetTopologyRequest.getDefaultInstance(), CallOptions.DEFAULT, new Connections.Listener<>() {
                     @Override
                     public void message(Topology topology) {
                         learn(topology);
@@ -220,5 +233,6 @@ final class Router {
                         loop.after(REWATCH_MILLIS, () -> watch(turn + 1));
                     }
                 });
+        watch = new Watch(way(turn), call);
     }
 }

@@ -35,7 +35,7 @@ final class Scan {
         this.era = era;
         this.deadline = deadline;
         this.future = future;
-        pacer = new Pacer(network.router);
+        pacer = new Pacer(network);
     }
 
     void start() {
@@ -59,7 +59,7 @@ final class Scan {
             nextGroup = 0;
         }
         Route route = network.router.route(hash.isPresent() ? map.group(hash.getAsInt()) : nextGroup);
-        if (route.address() == null) {
+        if (!route.dialable()) {
             failed(route, route.unreachable());
             return;
         }
@@ -72,12 +72,12 @@ final class Scan {
             wire.setRange(Range.newBuilder().setLo(group).setHi(group + 1));
         }
         Stream stream = new Stream(route);
-        stream.call = network.connections.ask(route.address(), StateGrpc.getScanMethod(), wire.build(), CallOptions.DEFAULT, stream);
+        stream.call = network.connections.ask(route.way(), StateGrpc.getScanMethod(), wire.build(), CallOptions.DEFAULT, stream);
         stream.awaitPage(Math.min(Limits.ATTEMPT_MILLIS, deadline - Loop.now()));
     }
 
     private void failed(Route route, Failure failure) {
-        if (failure.turnedAway() ? pacer.hopeless(route, failure) : !failure.repeatable() && !failure.is("rolled_back")) {
+        if (!pacer.worthRepeating(route, failure)) {
             fail(failure);
             return;
         }
@@ -123,7 +123,7 @@ final class Scan {
         public void ended(Failure failure) {
             timer.cancel(false);
             if (failure != null) {
-                failed(route, silent ? Failure.silent(route.address()) : failure);
+                failed(route, silent ? Failure.silent(route.way()) : failure);
                 return;
             }
             pacer.answered(route);

@@ -61,6 +61,10 @@ final class Writes {
         }
     }
 
+    boolean busy() {
+        return !waiting.isEmpty() || !running.isEmpty() || !unexplained.isEmpty();
+    }
+
     void tick(long now) {
         while (!waiting.isEmpty() && waiting.peek().deadline <= now) {
             refuse(waiting.remove(), Failure.expired(network.calls.lastFailure()));

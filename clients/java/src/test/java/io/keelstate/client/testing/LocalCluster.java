@@ -89,6 +89,32 @@ public final class LocalCluster implements AutoCloseable {
         return cluster.boot();
     }
 
+    /** Nodes with TLS whose advertised addresses accept connections and stay silent, until {@link #reveal}. */
+    public static LocalCluster startHidden(int nodes, int shards) throws IOException {
+        LocalCluster cluster = new LocalCluster(nodes, shards, true, false);
+        for (NodeProcess node : cluster.nodes) {
+            Proxy proxy = new Proxy();
+            cluster.proxies.add(proxy);
+            node.advertised = proxy.address();
+        }
+        return cluster.boot();
+    }
+
+    /** Lets the advertised addresses of hidden nodes lead to them. */
+    public void reveal() {
+        for (int i = 0; i < nodes.size(); i++) {
+            proxies.get(i).forwardTo(nodes.get(i).grpc);
+        }
+    }
+
+    /** One node with TLS that has the id and advertises the address. */
+    public static LocalCluster startAs(String id, String advertised) {
+        LocalCluster cluster = new LocalCluster(0, 1, true, false);
+        cluster.nodes.add(new NodeProcess(id, cluster.dir));
+        cluster.nodes.get(0).advertised = advertised;
+        return cluster.boot();
+    }
+
     /** One node with four shards for the whole JVM. Do not close or disturb it. */
     public static synchronized LocalCluster shared() {
         if (shared == null) {

@@ -67,6 +67,11 @@ public final class Proxy implements AutoCloseable {
         });
     }
 
+    /** Counts the connections that it forwards now. */
+    public long connections() {
+        return links.stream().filter(link -> !link.client.isClosed()).count();
+    }
+
     public void loseAnswers() {
         links.forEach(link -> link.losesAnswers = true);
     }
