@@ -2,12 +2,12 @@ package io.keelstate.client;
 
 import static io.keelstate.client.Support.fails;
 import static io.keelstate.client.Support.refuses;
+import static io.keelstate.client.testing.OpenSsl.openssl;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 
 import io.keelstate.client.testing.LocalCluster;
 import java.io.IOException;
 import java.io.InputStream;
-import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.nio.file.StandardCopyOption;
@@ -90,11 +90,31 @@ class SecurityTest {
         }
     }
 
-    private static void openssl(Path dir, String line) throws Exception {
-        Process process = new ProcessBuilder(("openssl " + line).split(" ")).directory(dir.toFile())
-                .redirectErrorStream(true).start();
-        String output = new String(process.getInputStream().readAllBytes(), StandardCharsets.UTF_8);
-        assertEquals(0, process.waitFor(), output);
+    @Test
+    void aRevokedNodeIsRefusedAlsoOnOpenConnections() throws IOException {
+        Path dir = cluster.clientCertificate("wary", "--admin");
+        Path list = dir.resolve("revoked.txt");
+        try (Log log = new Log(); KeelClient client = connect(dir)) {
+            ValueState<String, Long> state = declare(client, "wary").join();
+            state.set("k", 1L).join();
+            Files.writeString(list, "keelstate-revoked 1\nname n1\n");
+            Support.await("a refusal", () -> state.get("k").handle((value, thrown) -> thrown != null).join());
+            assertEquals(Outcome.NOT_APPLIED, fails("unauthenticated", "revoked", state.set("k", 2L)).outcome());
+            try (KeelClient fresh = connect(dir)) {
+                fails("unauthenticated", "revoked by its name", fresh.cluster());
+            }
+
+            Files.writeString(list, "keelstate-revoked 1\nnonsense\n");
+            log.await("line 2");
+            fails("unauthenticated", "revoked", state.get("k"));
+            refuses("unauthenticated", "line 2", () -> connect(dir));
+
+            Files.delete(list);
+            Support.await("trust", () -> state.get("k").handle((value, thrown) -> thrown == null).join());
+            assertEquals(1, state.get("k").join());
+        }
+        Files.writeString(list, "keelstate-revoked 1\nname wary\n");
+        refuses("unauthenticated", "revoked by its name", () -> connect(dir));
     }
 
     @Test

@@ -29,11 +29,6 @@ public record Address(String host, int port) {
         }
     }
 
-    /** Whether gRPC and the JDK's TLS accept the host. They refuse the '_' in names such as Docker Compose gives. */
-    boolean isStandard() {
-        return host.indexOf('_') < 0;
-    }
-
     /** The address in a form that gRPC accepts. It refuses the '_' in names such as Docker Compose gives. */
     String authority() {
         return withoutUnderscores(host.contains(":") ? "[" + host + "]" : host) + ":" + port;

@@ -3,6 +3,7 @@ package io.keelstate.client.internal;
 import io.grpc.CallOptions;
 import io.grpc.ClientCall;
 import io.grpc.ConnectivityState;
+import io.grpc.Grpc;
 import io.grpc.ManagedChannel;
 import io.grpc.Metadata;
 import io.grpc.MethodDescriptor;
@@ -16,6 +17,7 @@ import java.util.Map;
 import java.util.concurrent.TimeUnit;
 import java.util.function.BiConsumer;
 import javax.annotation.Nullable;
+import javax.net.ssl.SSLSession;
 
 /** One channel for each way. */
 final class Connections {
@@ -56,11 +58,21 @@ final class Connections {
         /** Why the client has closed it. */
         @Nullable
         String dropped;
+        @Nullable
+        Peer peer;
 
         Connection(Way way) {
             address = Address.parse(way.address());
             tls = certificates == null ? null : certificates.current(address);
             channel = dial(way, tls);
+        }
+
+        /** Notes whom a call has reached. gRPC may have connected again since the last one. */
+        void reached(ClientCall<?, ?> call) {
+            SSLSession session = tls == null ? null : call.getAttributes().get(Grpc.TRANSPORT_ATTR_SSL_SESSION);
+            if (session != null && (peer == null || peer.session != session)) {
+                peer = new Peer(session, address.host());
+            }
         }
 
         boolean worn() {
@@ -93,6 +105,11 @@ final class Connections {
         }
         call.start(new ClientCall.Listener<>() {
             @Override
+            public void onHeaders(Metadata received) {
+                connection.reached(call);
+            }
+
+            @Override
             public void onMessage(A message) {
                 heard++;
                 call.request(1);
@@ -101,6 +118,7 @@ final class Connections {
 
             @Override
             public void onReady() {
+                connection.reached(call);
                 listener.writable();
             }
 
@@ -170,13 +188,20 @@ final class Connections {
         }
     }
 
-    /** Closes the connections that are of no more use. */
+    /** Closes the connections that are of no more use, and those to nodes that are no longer trusted. */
     void sweep(long now, Collection<Way> wanted) {
+        if (certificates != null && !open.isEmpty()) {
+            certificates.reload();
+        }
         Map.copyOf(open).forEach((way, connection) -> {
+            String distrust = certificates == null || connection.peer == null ? null
+                    : connection.peer.distrust(certificates.trust());
             if (connection.channel.getState(false) != ConnectivityState.CONNECTING) {
                 connection.settledAt = now;
             }
-            if (now - connection.settledAt > Limits.ATTEMPT_MILLIS) { // gRPC would wait for the peer's greeting forever
+            if (distrust != null) {
+                drop(way, distrust); // not as "unauthenticated", which would say that its writes were not applied
+            } else if (now - connection.settledAt > 2 * Limits.ATTEMPT_MILLIS) { // gRPC awaits a greeting forever
                 drop(way, "no answer");
             } else if (connection.calls == 0 && now - connection.usedAt >= LINGER_MILLIS && !wanted.contains(way)) {
                 drop(way, "no longer in use");

@@ -196,8 +196,7 @@ record Failure(String reason, Outcome outcome, boolean retryable, String field, 
         for (Throwable t = failure; t != null; t = t.getCause()) {
             String message = String.valueOf(t.getMessage());
             if (t instanceof CertificateException) {
-                return "the node's certificate is not trusted: " + message
-                        + "; use the cluster's ca.crt, and a host that the node's certificate names";
+                return "the node's certificate is not trusted: " + printable(message);
             }
             if (message.contains("not an SSL/TLS record") || message.contains("WRONG_VERSION_NUMBER")) {
                 return "the node does not use TLS; use certificates on both sides or on neither";

@@ -41,6 +41,9 @@ final class Pem {
         if (found.isEmpty()) {
             throw new CertificateException(file + " has no certificate");
         }
+        if (found.size() != text.split("-----BEGIN CERTIFICATE", -1).length - 1) { // or a CA would be lost unnoticed
+            throw new CertificateException(file + " has an incomplete certificate");
+        }
         return found.toArray(X509Certificate[]::new);
     }
 
