@@ -3,8 +3,11 @@ package keel
 import (
 	"context"
 	"errors"
+	"sync/atomic"
+	"time"
 
 	"github.com/keelstate/keelstate/api/keelstatepb"
+	"github.com/keelstate/keelstate/client/internal/observe"
 	"github.com/keelstate/keelstate/keygroup"
 )
 
@@ -144,12 +147,20 @@ type Pending struct {
 	parts  []*part
 	err    error // the batch was never started
 	owned  *ownedWrite
+
+	begun    time.Time // set if Wait is to record the call
+	recorded atomic.Bool
 }
 
 // Start sends the batch and returns at once; it waits only for room and for
 // the first connection. Batches that are started one after the other by one
 // goroutine take effect in that order at each shard. Call Wait.
-func (b *Batch) Start(ctx context.Context) *Pending { return b.start(ctx, b.client.era.Load()) }
+func (b *Batch) Start(ctx context.Context) *Pending {
+	begun := b.client.metrics.Now()
+	p := b.start(ctx, b.client.era.Load())
+	p.begun = begun
+	return p
+}
 
 func (b *Batch) start(ctx context.Context, during *era) *Pending {
 	if b.owned != nil {
@@ -163,7 +174,8 @@ func (b *Batch) start(ctx context.Context, during *era) *Pending {
 // or ErrIncarnation if one has that; Result tells them apart. When ctx ends first the outcome is unknown, and the
 // client goes on to resolve the request in the background, unless no attempt can
 // have applied it: then it is taken back and the outcome is not applied.
-func (p *Pending) Wait(ctx context.Context) (Result, error) {
+func (p *Pending) Wait(ctx context.Context) (_ Result, err error) {
+	defer func() { p.ended(ctx, err) }()
 	if p.err != nil {
 		return Result{}, p.err
 	}
@@ -171,7 +183,7 @@ func (p *Pending) Wait(ctx context.Context) (Result, error) {
 	p.client.collect(ctx, p.parts, &r)
 	var first error
 	for i := range r.Parts {
-		e := explainOldOp(p.client.explain(ctx, p.era, r.Parts[i].Err))
+		e := p.client.withContacts(explainOldOp(p.client.explain(ctx, p.era, r.Parts[i].Err)))
 		r.Parts[i].Err = e
 		if e != nil && (first == nil || e.Code == codeIncarnation && !errors.Is(first, ErrIncarnation)) {
 			first = e
@@ -204,16 +216,18 @@ func (c *Client) collect(ctx context.Context, parts []*part, r *Result) {
 }
 
 // Commit is Start and Wait.
-func (b *Batch) Commit(ctx context.Context) (Result, error) {
+func (b *Batch) Commit(ctx context.Context) (_ Result, err error) {
+	defer b.client.ended(ctx, observe.Write, b.client.metrics.Now(), &err)
 	ctx, cancel := b.client.bounded(ctx)
 	defer cancel()
-	p := b.Start(ctx)
+	p := b.start(ctx, b.client.era.Load())
 	r, err := p.await(ctx)
 	if !endedUnapplied(err) || len(r.Parts) != 1 {
 		return r, err
 	}
 	// The session had run out before the call: nothing of it was applied, and
 	// nobody waits behind it, so the next session may have it.
+	b.client.metrics.Retry(observe.Write, codeSessionEnded)
 	return b.start(ctx, p.era).await(ctx)
 }
 

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+
+	"github.com/keelstate/keelstate/client/internal/observe"
 )
 
 // bounded gives a context without a deadline the client's call timeout.
@@ -47,14 +49,24 @@ func withoutBudget(o *callOptions) { o.free = true }
 // error of a generated gRPC client, and Call gives it the form of this package.
 // An attempt that exceeds the client's attempt timeout, or that of the options,
 // is given up. While no node answers Call tries again until the context ends.
-func (c *Client) Call(ctx context.Context, f func(context.Context, grpc.ClientConnInterface) error, opts ...CallOption) error {
+func (c *Client) Call(ctx context.Context, f func(context.Context, grpc.ClientConnInterface) error, opts ...CallOption) (err error) {
+	defer c.ended(ctx, observe.Control, c.metrics.Now(), &err)
 	o := callOptions{attempt: c.opts.attemptTimeout}
 	for _, opt := range opts {
 		opt(&o)
 	}
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()
+	if e := c.callAny(ctx, f, o); e != nil {
+		return c.withContacts(e)
+	}
+	return nil
+}
+
+func (c *Client) callAny(ctx context.Context, f func(context.Context, grpc.ClientConnInterface) error,
+	o callOptions) *Error {
 	c.budget.called()
+	since := time.Now()
 	var last, why *Error         // why is the newest that says more than that time ran out
 	outcome := OutcomeNotApplied // of all attempts so far
 	again := false               // an attempt of the round calls for another
@@ -65,7 +77,10 @@ func (c *Client) Call(ctx context.Context, f func(context.Context, grpc.ClientCo
 		for _, address := range c.responsiveFirst() {
 			n, err := c.node(address)
 			if err != nil {
-				return err
+				return asError(err)
+			}
+			if last != nil {
+				c.metrics.Retry(observe.Control, last.Code)
 			}
 			attempt, done := o.limit(ctx)
 			err = f(attempt, n.conn)
@@ -90,6 +105,7 @@ func (c *Client) Call(ctx context.Context, f func(context.Context, grpc.ClientCo
 			if ctx.Err() != nil || !again {
 				break
 			}
+			c.pausing(since, 0, why) // a round of silent nodes is long
 		}
 		// A call that was refused again and again ends with that refusal, whether its
 		// deadline falls in a pause or in an attempt that had little time left.
@@ -113,6 +129,7 @@ func (c *Client) Call(ctx context.Context, f func(context.Context, grpc.ClientCo
 		if !o.free {
 			wait = max(wait, c.budget.take())
 		}
+		c.pausing(since, wait, why)
 		if !pause(ctx, wait) {
 			return last
 		}

@@ -13,6 +13,8 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/keelstate/keelstate/api/keelstatepb"
+	"github.com/keelstate/keelstate/client/internal/observe"
+	"github.com/keelstate/keelstate/client/internal/paths"
 )
 
 // Client is a connection to a cluster. Make one per process and close it.
@@ -39,6 +41,8 @@ type Client struct {
 	refreshing   atomic.Bool
 	budget       *budget
 	bytes        *semaphore.Weighted // of open writes
+	paths        *paths.Finder
+	metrics      *observe.Metrics // nil if none are recorded
 
 	mu struct {
 		sync.Mutex
@@ -54,6 +58,9 @@ type Client struct {
 		denials int                  // topology watches in a row that were denied
 		denied  chan struct{}        // closed and replaced when all endpoints have denied one
 		unwatch context.CancelFunc   // moves the topology watch to the next node
+
+		contact     map[string]string // address -> why its last attempt failed, or ""
+		saidWaiting time.Time
 	}
 }
 
@@ -80,6 +87,10 @@ func Open(ctx context.Context, endpoints []string, opts ...Option) (*Client, err
 	if err := c.opts.openCerts(); err != nil {
 		return nil, err
 	}
+	var err error
+	if c.metrics, err = observe.New(c.opts.meters); err != nil {
+		return nil, invalid("options", "the meter provider refuses the client's metrics: "+err.Error())
+	}
 	c.era.Store(&era{})
 	c.mu.denied = make(chan struct{})
 	c.ctx, c.cancel = context.WithCancel(context.Background())
@@ -89,7 +100,14 @@ func Open(ctx context.Context, endpoints []string, opts ...Option) (*Client, err
 	c.mu.leaders = make(map[uint64]string)
 	c.mu.turn = make(map[uint64]int)
 	c.mu.silent = make(map[string]time.Time)
-	c.wg.Add(2)
+	c.mu.contact = make(map[string]string)
+	c.mu.unwatch = func() {}
+	c.paths = paths.New(c.ctx, pathHost{c}, c.endpoints)
+	c.metrics.Detours(c.paths.Detours)
+	c.wg.Add(1 + len(c.endpoints))
+	for _, endpoint := range c.endpoints[1:] {
+		go c.greet(endpoint)
+	}
 	go c.follow()
 	go c.checkMembers()
 	return c, nil
@@ -108,26 +126,36 @@ func (c *Client) Ready(ctx context.Context) error {
 		denied = c.mu.denied
 		c.mu.Unlock()
 	}
-	select {
-	case <-c.ready:
-		return nil
-	case <-c.ctx.Done():
-		return newError(ErrClosed, OutcomeNotApplied, "")
-	case <-denied:
-	case <-ctx.Done():
+	for {
+		select {
+		case <-c.ready:
+			return nil
+		case <-c.ctx.Done():
+			return newError(ErrClosed, OutcomeNotApplied, "")
+		case <-time.After(patience):
+			c.sayWaiting(c.whyNotReady())
+			continue
+		case <-denied:
+		case <-ctx.Done():
+		}
+		if e := c.whyNotReady(); e != nil {
+			return c.withContacts(e)
+		}
+		if ctx.Err() == nil {
+			return nil // a topology has arrived since the denial
+		}
+		return c.withContacts(deadlineError(ctx.Err(), OutcomeNotApplied).at(c.endpoints[0]))
 	}
+}
+
+// whyNotReady is the last failure to learn the topology, or nil.
+func (c *Client) whyNotReady() *Error {
 	c.mu.Lock()
-	last := c.mu.lastErr
-	c.mu.Unlock()
-	if last != nil {
-		e := *asError(last)
-		e.Outcome = OutcomeNotApplied
-		return &e
+	defer c.mu.Unlock()
+	if c.mu.lastErr == nil {
+		return nil
 	}
-	if ctx.Err() == nil {
-		return nil // a topology has arrived since the denial
-	}
-	return deadlineError(ctx.Err(), OutcomeNotApplied).at(strings.Join(c.endpoints, ", "))
+	return asError(harmless(c.mu.lastErr))
 }
 
 // farewell is the longest that Close tells the cluster goodbye: a session that it
@@ -172,6 +200,7 @@ func (c *Client) Close(ctx context.Context) error {
 		}
 	}
 	c.wg.Wait()
+	c.metrics.Detours(func() int { return 0 })
 	return err
 }
 
@@ -191,6 +220,7 @@ func (c *Client) note(address string, err error) {
 	if err == nil || c.ctx.Err() != nil {
 		return
 	}
+	c.noteContact(address, err)
 	e := fromNode(address, err)
 	c.opts.log.Debug("watching the topology ended", "error", e)
 	c.mu.Lock()

@@ -64,10 +64,12 @@ func (c *Client) routeRead(ctx context.Context, groups keygroup.Range, attempt i
 	}
 	replicas := r.topo.replicas[r.shard]
 	node := replicas[rand.IntN(len(replicas))]
-	if since, ok := c.shunned.Load(node); ok && time.Since(since.(time.Time)) < shunReplica || r.topo.addresses[node] == "" {
+	if since, ok := c.shunned.Load(node); ok && time.Since(since.(time.Time)) < shunReplica {
 		return r, nil
 	}
-	r.node, r.address = node, r.topo.addresses[node]
+	if path := c.paths.Use(node); path != "" {
+		r.node, r.address = node, path
+	}
 	return r, nil
 }
 

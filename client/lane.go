@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/keelstate/keelstate/api/keelstatepb"
+	"github.com/keelstate/keelstate/client/internal/observe"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/keygroup"
 )
@@ -26,6 +27,7 @@ type write struct {
 	token    *keelstatepb.Token
 	replayed bool
 	err      *Error
+	ended    time.Time // only for metrics
 	// next, final with done, continues the write after a change of the shard map.
 	next []*part
 
@@ -78,6 +80,7 @@ type lane struct {
 	attempt  uint64
 	inFlight int       // unanswered sends of this generation
 	progress time.Time // of the last send into an idle lane, or answer
+	stuck    time.Time // since when it has failed without moving its window; else zero
 	broken   bool
 	resuming bool // a goroutine waits to send again
 	cause    cause
@@ -130,7 +133,9 @@ func (l *lane) add(ctx context.Context, w *write) *Error {
 	}
 	defer l.mu.Unlock()
 	w.number = l.session.number.Add(1)
-	l.window = append(l.window, w)
+	if l.window = append(l.window, w); len(l.window) == 1 {
+		l.stuck = time.Time{}
+	}
 	if l.broken || l.gates > 0 || l.ramp.holding {
 		return nil
 	}
@@ -324,6 +329,7 @@ func (l *lane) retryLocked(w *write, node string, e *Error, err error, current b
 	if !current {
 		return
 	}
+	c.metrics.Retry(observe.Write, e.Code)
 	l.why = rootCause(l.why, e)
 	l.settling = l.settling || unsettled(e)
 	switch e.Code {
@@ -369,6 +375,9 @@ func (l *lane) resumeLocked() {
 	if l.cause.atOnce {
 		wait = 0
 	}
+	if l.stuck.IsZero() || len(l.window) == 0 {
+		l.stuck = time.Now()
+	}
 	l.failures++
 	l.cause = cause{}
 	l.resuming = true
@@ -379,12 +388,13 @@ func (l *lane) resumeLocked() {
 	case <-l.news:
 	default:
 	}
-	go l.resume(wait)
+	go l.resume(wait, l.stuck, l.why)
 }
 
-func (l *lane) resume(wait time.Duration) {
+func (l *lane) resume(wait time.Duration, stuck time.Time, why *Error) {
 	c := l.session.client
 	defer c.wg.Done()
+	c.pausing(stuck, wait, why)
 	t := time.NewTimer(wait)
 	defer t.Stop()
 	select {
@@ -442,6 +452,12 @@ func (l *lane) takeBack(before time.Time, atOnce bool) {
 	}
 	c := l.session.client
 	c.opts.log.Warn("a node gave no answer in time; trying another", "node", l.node, "shard", l.shard, "open", l.inFlight)
+	for range l.inFlight {
+		c.metrics.Retry(observe.Write, codeDeadline)
+	}
+	if l.stuck.IsZero() {
+		l.stuck = l.progress
+	}
 	l.abandonLocked()
 	c.misrouted(l.shard, l.node, &Error{})
 	c.refresh()
@@ -503,7 +519,7 @@ func (l *lane) recallLocked(w *write) bool {
 // resolveLocked makes a write's result final and moves the window.
 func (l *lane) resolveLocked(w *write, token *keelstatepb.Token, e *Error) {
 	w.resolved = true
-	w.token, w.err = token, e
+	w.token, w.err, w.ended = token, e, l.session.client.metrics.Now()
 	if e != nil && e.Shard == 0 {
 		e.Shard = l.shard
 	}
@@ -520,6 +536,7 @@ func (l *lane) resolveLocked(w *write, token *keelstatepb.Token, e *Error) {
 		n++
 	}
 	if n > 0 {
+		l.stuck = time.Time{}
 		rest := copy(l.window, l.window[n:])
 		clear(l.window[rest:])
 		l.window = l.window[:rest]

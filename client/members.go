@@ -21,6 +21,8 @@ func (c *Client) checkMembers() {
 		if c.topo.Load() == nil {
 			continue
 		}
+		c.opts.reloadCerts()
+		c.metrics.Detours(c.paths.Detours) // a node with one may have left
 		addresses := c.candidates()
 		t, err := c.askTopology(addresses[turn%len(addresses)])
 		if err == nil && t.GetRevision() > c.topo.Load().revision && c.learn(t) == nil {
@@ -29,6 +31,7 @@ func (c *Client) checkMembers() {
 			c.mu.Unlock()
 		}
 		gone = c.release(gone)
+		c.paths.Review()
 	}
 }
 
@@ -42,6 +45,8 @@ func (c *Client) askTopology(address string) (*keelstatepb.Topology, error) {
 	t, err := keelstatepb.NewClusterClient(n.conn).GetTopology(ctx, &keelstatepb.GetTopologyRequest{})
 	if err != nil { // an answer proves little: a node without a quorum gives one too
 		c.noteAnswer(address, err)
+	} else {
+		c.noteContact(address, nil)
 	}
 	return t, err
 }
@@ -50,16 +55,20 @@ func (c *Client) askTopology(address string) (*keelstatepb.Topology, error) {
 // which lets calls on them finish. It returns those that are newly gone.
 func (c *Client) release(before []*node) (gone []*node) {
 	t, known := c.topo.Load(), c.candidates()
-	members := slices.Collect(maps.Values(t.addresses))
+	var members []string
+	for id := range t.addresses {
+		members = append(members, c.paths.Current(id))
+	}
 	c.mu.Lock()
 	maps.DeleteFunc(c.mu.leaders, func(shard uint64, _ string) bool { return t.replicas[shard] == nil })
 	maps.DeleteFunc(c.mu.turn, func(shard uint64, _ int) bool { return t.replicas[shard] == nil })
 	maps.DeleteFunc(c.mu.silent, func(address string, _ time.Time) bool { return !slices.Contains(known, address) })
+	maps.DeleteFunc(c.mu.contact, func(address, _ string) bool { return !slices.Contains(known, address) })
 	nodes := maps.Clone(c.mu.nodes)
 	c.mu.Unlock()
 	for address, n := range nodes {
 		switch {
-		case slices.Contains(members, address):
+		case slices.Contains(members, address), n.scans.Load() > 0:
 		case slices.Contains(c.endpoints, address) && !n.carriedData(): // it may be a load balancer
 		case slices.Contains(before, n):
 			c.disconnect(n)
@@ -76,14 +85,31 @@ func (n *node) carriedData() bool {
 	return n.mu.writes != nil || n.mu.reads != nil
 }
 
+// failPipes gives the requests on a connection a failure that calls for another attempt.
+func (n *node) failPipes() {
+	n.mu.Lock()
+	writes, reads := n.mu.writes, n.mu.reads
+	n.mu.Unlock()
+	why := newError(ErrUnavailable, OutcomeUnknown, "the client has given the connection up")
+	if writes != nil {
+		writes.fail(why)
+	}
+	if reads != nil {
+		reads.fail(why)
+	}
+}
+
 func (c *Client) disconnect(n *node) {
 	c.mu.Lock()
-	closed := c.mu.closed // then Close has taken the connection
-	delete(c.mu.nodes, n.address)
+	closed := c.mu.nodes[n.address] != n // by Close, or by a search for a path
+	if !closed {
+		delete(c.mu.nodes, n.address)
+	}
 	c.mu.Unlock()
 	if closed {
 		return
 	}
+	n.failPipes()
 	if err := n.conn.Close(); err != nil {
 		c.opts.log.Debug("closing the connection to a removed node failed", "address", n.address, "error", err)
 	}
@@ -91,6 +117,7 @@ func (c *Client) disconnect(n *node) {
 
 // noteAnswer records whether an address served a call.
 func (c *Client) noteAnswer(address string, err error) {
+	c.noteContact(address, err)
 	silent := false
 	if err != nil {
 		e := fromNode(address, err)

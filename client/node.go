@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/keelstate/keelstate/api/apierr"
 	"github.com/keelstate/keelstate/api/keelstatepb"
+	"github.com/keelstate/keelstate/client/internal/paths"
 	"github.com/keelstate/keelstate/internal/base"
 )
 
@@ -33,6 +35,7 @@ type node struct {
 	client  *Client
 	address string
 	conn    *grpc.ClientConn
+	scans   atomic.Int32 // that run on conn
 
 	mu struct {
 		sync.Mutex
@@ -64,13 +67,14 @@ func (c *Client) node(address string) (*node, error) {
 		// allows; servers allow it.
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 3 * time.Second}),
 	}
+	secure := insecure.NewCredentials()
 	if c.opts.certs != nil {
-		dial = append(dial, c.opts.tlsDialOptions()...)
-	} else if !c.opts.credentials {
-		dial = append(dial, grpc.WithTransportCredentials(insecure.NewCredentials()))
+		var explain []grpc.DialOption
+		secure, explain = c.opts.tlsDialOptions()
+		dial = append(dial, explain...)
 	}
 	dial = append(dial, grpc.WithChainUnaryInterceptor(refuseMalformed, markUnsent, c.nameCluster), grpc.WithChainStreamInterceptor(markUnopened, c.nameClusterOnStream))
-	conn, err := grpc.NewClient("passthrough:///"+address, append(dial, c.opts.dial...)...)
+	conn, err := c.opts.dialPath(paths.Parse(address), secure, dial)
 	if err != nil {
 		return nil, fmt.Errorf("connecting to %s: %w: %w", address, ErrUnavailable, err)
 	}
@@ -184,7 +188,7 @@ type foreign []string
 // everywhere takes in an answer of a node. It says that another cluster was met at
 // every replica of the shard: then asking again is of no use.
 func (f *foreign) everywhere(c *Client, shard uint64, node string, e *Error) bool {
-	if !turnedAway(e) {
+	if !turnedAway(e) || c.paths.Unsettled(node) {
 		return false
 	}
 	if !slices.Contains(*f, node) {

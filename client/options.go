@@ -6,6 +6,7 @@ import (
 	"net"
 	"time"
 
+	"go.opentelemetry.io/otel/metric"
 	"google.golang.org/grpc"
 
 	"github.com/keelstate/keelstate/internal/net/certs"
@@ -16,6 +17,9 @@ type Option func(*options)
 
 type options struct {
 	log            *slog.Logger
+	notices        *slog.Logger // nil: the default logger
+	meters         metric.MeterProvider
+	dialer         func(context.Context, string) (net.Conn, error) // of WithDialer
 	dial           []grpc.DialOption
 	credentials    bool // dial has transport credentials
 	customDial     bool // dial may hold a dialer of the caller
@@ -68,8 +72,9 @@ func defaults() options {
 	}
 }
 
-// WithLogger sets where the client logs; without it nothing is logged.
-func WithLogger(l *slog.Logger) Option { return func(o *options) { o.log = l } }
+// WithLogger sets where the client logs. Without it, only its notices go to slog's default logger: that it
+// waits for the cluster, takes a detour, or needs none any more. They have the attribute "keelstate".
+func WithLogger(l *slog.Logger) Option { return func(o *options) { o.log, o.notices = l, l } }
 
 // WithDialOptions adds gRPC dial options, for example interceptors.
 func WithDialOptions(d ...grpc.DialOption) Option {
@@ -85,7 +90,10 @@ func WithTransportSecurity(d grpc.DialOption) Option {
 
 // WithDialer sets how addresses are dialled; tests lose and delay bytes here.
 func WithDialer(f func(ctx context.Context, address string) (net.Conn, error)) Option {
-	return WithDialOptions(grpc.WithContextDialer(f))
+	return func(o *options) {
+		o.dialer = f
+		WithDialOptions(grpc.WithContextDialer(f))(o)
+	}
 }
 
 // WithSessionLease sets how long the cluster remembers the client's session

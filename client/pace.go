@@ -3,6 +3,7 @@ package keel
 import (
 	"time"
 
+	"github.com/keelstate/keelstate/client/internal/observe"
 	"github.com/keelstate/keelstate/internal/base"
 )
 
@@ -43,17 +44,25 @@ func (o *options) retryPause(n int, settling bool) time.Duration {
 }
 
 // pacer times the retries of a read, a scan or a write without a session.
-type pacer struct{ settling bool }
+type pacer struct {
+	op       observe.Operation
+	since    time.Time // from when the call counts as waiting
+	why      *Error
+	settling bool
+}
 
 // next takes in the refusal of attempt n and returns the pause before the next.
 func (p *pacer) next(c *Client, n int, shard uint64, node string, e *Error) time.Duration {
+	c.metrics.Retry(p.op, e.Code)
 	if c.reroute(shard, node, e) && n == 0 {
 		return 0
 	}
 	p.settling = p.settling && n > 0 || unsettled(e)
 	wait := max(c.opts.retryPause(n, p.settling), retryAfter(e, n))
-	if p.settling && n < settleRetries {
-		return wait
+	if !p.settling || n >= settleRetries {
+		wait = max(wait, c.budget.take())
 	}
-	return max(wait, c.budget.take())
+	p.why = rootCause(p.why, e)
+	c.pausing(p.since, wait, p.why)
+	return wait
 }

@@ -2,6 +2,7 @@ package keel
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/keelstate/keelstate/api/keelstatepb"
+	"github.com/keelstate/keelstate/client/internal/observe"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/keygroup"
 )
@@ -37,11 +39,27 @@ func (c *Client) shardOf(g keygroup.Group) uint64 {
 // query asks the shard of some key groups as often as it takes. The
 // error is errRemapped if they no longer share a shard.
 func (c *Client) query(ctx context.Context, groups keygroup.Range, queries []*keelstatepb.Query) (*keelstatepb.ReadResult, *Error) {
-	return c.queryWaiting(ctx, groups, queries, 0)
+	return c.queryShard(ctx, groups, queries, 0)
 }
 
 // queryWaiting is query that may wait at the shard for timers or changes.
 func (c *Client) queryWaiting(ctx context.Context, groups keygroup.Range, queries []*keelstatepb.Query, wait time.Duration) (*keelstatepb.ReadResult, *Error) {
+	begun := c.metrics.Now()
+	res, e := c.queryShard(ctx, groups, queries, wait)
+	switch {
+	case e == nil:
+		c.metrics.Count(ctx, observe.Read, "")
+	case !errors.Is(ctx.Err(), context.Canceled): // a reader cancels the polls that it no longer needs
+		c.metrics.Count(ctx, observe.Read, e.Code)
+	}
+	if wait == 0 { // the time of a poll says nothing about the cluster
+		c.metrics.Time(ctx, observe.Read, c.metrics.Now().Sub(begun))
+	}
+	return res, e
+}
+
+func (c *Client) queryShard(ctx context.Context, groups keygroup.Range, queries []*keelstatepb.Query,
+	wait time.Duration) (*keelstatepb.ReadResult, *Error) {
 	c.budget.called()
 	size := 64
 	for i, q := range queries {
@@ -58,7 +76,7 @@ func (c *Client) queryWaiting(ctx context.Context, groups keygroup.Range, querie
 	}
 	var others foreign
 	var why *Error
-	var pace pacer
+	pace := pacer{op: observe.Read, since: time.Now().Add(wait)}
 	during := c.era.Load()
 	for n := 0; ; n++ {
 		res, r, e := c.queryOnce(ctx, groups, queries, size, n, wait)
@@ -74,7 +92,7 @@ func (c *Client) queryWaiting(ctx context.Context, groups keygroup.Range, querie
 		e.Shard, e.Outcome = shard, OutcomeNotApplied
 		// A stream ends for all its reads, whoever's request it was that broke it:
 		// try again before this one is held to be the one.
-		again := readAgain(e) || e.Code == codeIncarnation || e.stream && n < maxBroken
+		again := readAgain(e) || e.Code == codeIncarnation || e.stream && n < maxBroken || c.astray(node, e)
 		if turnedAway(e) {
 			again = !others.everywhere(c, shard, node, e)
 		}
@@ -83,11 +101,11 @@ func (c *Client) queryWaiting(ctx context.Context, groups keygroup.Range, querie
 		}
 		if ctx.Err() != nil || !again {
 			c.noteIncarnation(e)
-			return nil, explainOldOp(e)
+			return nil, c.withContacts(explainOldOp(e))
 		}
 		noteRetry(ctx, why)
 		if !pause(ctx, pace.next(c, n, shard, node, e)) {
-			return nil, expired(ctx.Err(), why)
+			return nil, c.withContacts(expired(ctx.Err(), why))
 		}
 	}
 }
@@ -191,7 +209,8 @@ func (c *Client) queryOnce(ctx context.Context, groups keygroup.Range, queries [
 }
 
 // ask runs one query.
-func (c *Client) ask(ctx context.Context, cl *cell, q *keelstatepb.Query) (*keelstatepb.Answer, Token, error) {
+func (c *Client) ask(ctx context.Context, cl *cell, q *keelstatepb.Query) (_ *keelstatepb.Answer, _ Token, err error) {
+	defer c.ended(ctx, observe.Read, c.metrics.Now(), &err)
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()
 	group, err := c.groupOf(ctx, cl)
@@ -247,7 +266,8 @@ func (b *ReadBatch) add(cl cell, q *keelstatepb.Query, answer func(*keelstatepb.
 
 // Do asks. Errors of single queries are in their futures; the error returned is
 // the first of all.
-func (b *ReadBatch) Do(ctx context.Context) error {
+func (b *ReadBatch) Do(ctx context.Context) (err error) {
+	defer b.client.ended(ctx, observe.Read, b.client.metrics.Now(), &err)
 	if b.err != nil {
 		return b.fail(harmless(b.err))
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/keelstate/keelstate/api/keelstatepb"
+	"github.com/keelstate/keelstate/client/internal/observe"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/keygroup"
 )
@@ -48,7 +49,9 @@ func (c *Client) scanGroups(ctx context.Context, req *keelstatepb.ScanRequest, r
 		begun := false
 		var others foreign
 		var why *Error
-		var pace pacer
+		pace := pacer{op: observe.Scan, since: time.Now()}
+		var failure error
+		defer c.ended(ctx, observe.Scan, pace.since, &failure)
 		during := c.era.Load()
 		for n := 0; ; n++ {
 			node, more, e := c.scanOnce(ctx, req, rest, n, begun, func(p *keelstatepb.ScanPage) bool {
@@ -68,6 +71,7 @@ func (c *Client) scanGroups(ctx context.Context, req *keelstatepb.ScanRequest, r
 					}
 					p.Items[i] = nil // the page may be long
 				}
+				pace.since, pace.why = time.Now(), nil
 				return true
 			})
 			if !more {
@@ -86,17 +90,20 @@ func (c *Client) scanGroups(ctx context.Context, req *keelstatepb.ScanRequest, r
 			c.noteRead(ctx, req.Shard, node, e)
 			e.Shard, e.Outcome = req.Shard, OutcomeNotApplied
 			again := readAgain(e) || !begun && e.Code == codeIncarnation || turnedAway(e) && !others.everywhere(c, req.Shard, node, e)
+			again = again || c.astray(node, e)
 			if why = rootCause(why, e); ctx.Err() != nil && again {
 				e = expired(ctx.Err(), why)
 			}
 			if ctx.Err() != nil || !again {
 				c.noteIncarnation(e)
-				yield(nil, e)
+				failure = c.withContacts(e)
+				yield(nil, failure)
 				return
 			}
 			wait := pace.next(c, n, req.Shard, node, e)
 			if !pause(ctx, wait) {
-				yield(nil, expired(ctx.Err(), why))
+				failure = c.withContacts(expired(ctx.Err(), why))
+				yield(nil, failure)
 				return
 			}
 		}
@@ -128,6 +135,8 @@ func (c *Client) scanOnce(ctx context.Context, req *keelstatepb.ScanRequest, res
 	if err != nil {
 		return r.node, true, asError(err)
 	}
+	n.scans.Add(1)
+	defer n.scans.Add(-1)
 	req.Epoch, req.MetadataRevision = r.epoch, c.revision.Load()
 	if !begun {
 		req.Incarnation = r.topo.incarnation

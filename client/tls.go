@@ -3,7 +3,6 @@ package keel
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"net"
 	"sync/atomic"
 
@@ -23,7 +22,7 @@ var (
 
 // WithCertsDir connects with TLS 1.3, using ca.crt, tls.crt and tls.key in dir, as written
 // by keelctl certs client. Open fails with ErrUnauthenticated if they are invalid. They are
-// read again for each new connection. An empty dir means plaintext.
+// read again for each new connection and every 5 s. An empty dir means plaintext.
 func WithCertsDir(dir string) Option { return func(o *options) { o.certsDir = dir } }
 
 func (o *options) openCerts() (err error) {
@@ -39,26 +38,34 @@ func (o *options) openCerts() (err error) {
 	return nil
 }
 
+// reloadCerts reads the directory again. An open connection to a node that is now revoked fails at its next use.
+func (o *options) reloadCerts() {
+	if o.certs == nil {
+		return
+	}
+	if _, err := o.certs.Reload(); err != nil {
+		o.log.Warn("the certificates cannot be reloaded; the previous ones stay in use", "error", err)
+	}
+}
+
 // nodeCredentials secures the connections to one address. gRPC reports a failed handshake
 // as an unreachable node, so the cause is kept here and put back by interceptors.
 type nodeCredentials struct {
 	credentials.TransportCredentials
 	certs     *certs.Store
-	log       *slog.Logger
+	reload    func()
 	untrusted atomic.Pointer[certs.Error] // of the last handshake
 }
 
-func (o *options) tlsDialOptions() []grpc.DialOption {
-	c := &nodeCredentials{TransportCredentials: credentials.NewTLS(nil), certs: o.certs, log: o.log}
-	return []grpc.DialOption{grpc.WithTransportCredentials(c), grpc.WithChainUnaryInterceptor(c.unary), grpc.WithChainStreamInterceptor(c.stream)}
+func (o *options) tlsDialOptions() (credentials.TransportCredentials, []grpc.DialOption) {
+	c := &nodeCredentials{TransportCredentials: credentials.NewTLS(nil), certs: o.certs, reload: o.reloadCerts}
+	return c, []grpc.DialOption{grpc.WithChainUnaryInterceptor(c.unary), grpc.WithChainStreamInterceptor(c.stream)}
 }
 
 func (c *nodeCredentials) Clone() credentials.TransportCredentials { return c }
 
 func (c *nodeCredentials) ClientHandshake(ctx context.Context, authority string, nc net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	if _, err := c.certs.Reload(); err != nil {
-		c.log.Warn("the certificates cannot be reloaded; the previous ones stay in use", "error", err)
-	}
+	c.reload()
 	host, _, err := net.SplitHostPort(authority)
 	if err != nil || host == "" {
 		host = authority

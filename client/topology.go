@@ -103,6 +103,7 @@ func (c *Client) learn(raw *keelstatepb.Topology) error {
 		}
 	}
 	if old == nil || t.revision >= old.revision || t.incarnation > old.incarnation {
+		c.paths.SetMembers(t.addresses)
 		c.topo.Store(t)
 		if s != nil {
 			s.mapChanged()
@@ -141,7 +142,7 @@ func (c *Client) candidates() []string {
 	out := slices.Clone(c.endpoints)
 	if t := c.topo.Load(); t != nil {
 		for _, n := range t.raw.GetNodes() {
-			if a := t.addresses[n.GetId()]; a != "" && !slices.Contains(out, a) {
+			if a := c.paths.Current(n.GetId()); a != "" && !slices.Contains(out, a) {
 				out = append(out, a)
 			}
 		}
@@ -165,6 +166,7 @@ func (c *Client) watch(address string) (got bool, err error) {
 	for err == nil {
 		var t *keelstatepb.Topology
 		if t, err = s.Recv(); err == nil {
+			c.noteContact(address, nil)
 			err = c.learn(t)
 			got = got || err == nil
 		}
@@ -275,17 +277,18 @@ func (c *Client) routeTo(groups keygroup.Range) (route, error) {
 	shard := uint64(entry.Shard)
 	r := route{topo: t, shard: shard, rng: entry.Range, epoch: uint64(entry.Epoch)}
 	c.mu.Lock()
-	defer c.mu.Unlock()
 	r.node = c.mu.leaders[shard]
 	if t.addresses[r.node] == "" {
 		replicas := t.replicas[shard]
 		if len(replicas) == 0 {
+			c.mu.Unlock()
 			return r, newError(ErrUnavailable, OutcomeNotApplied, "the shard has no replica")
 		}
 		c.mu.turn[shard]++
 		r.node = replicas[c.mu.turn[shard]%len(replicas)]
 	}
-	r.address = t.addresses[r.node]
+	c.mu.Unlock()
+	r.address = c.paths.Use(r.node)
 	if r.address == "" {
 		return r, newError(ErrUnavailable, OutcomeNotApplied, fmt.Sprintf("node %s has no address", r.node))
 	}
@@ -295,6 +298,7 @@ func (c *Client) routeTo(groups keygroup.Range) (route, error) {
 // misrouted takes in that a node does not lead a shard, and who may. It says
 // whether the hint names another node, so that asking it at once makes sense.
 func (c *Client) misrouted(shard uint64, from string, e *Error) bool {
+	c.doubtPath(from, e)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if e.LeaderHint != "" && e.LeaderHint != from {

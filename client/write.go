@@ -3,10 +3,12 @@ package keel
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/keelstate/keelstate/api/keelstatepb"
+	"github.com/keelstate/keelstate/client/internal/observe"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/keygroup"
 )
@@ -116,7 +118,7 @@ func (c *Client) dispatch(ctx context.Context, p *part) {
 
 // finish ends a write that is in no lane and frees its bytes.
 func (c *Client) finish(w *write, e *Error) {
-	w.err = e
+	w.err, w.ended = e, c.metrics.Now()
 	c.bytes.Release(int64(w.reserved))
 	close(w.done)
 }
@@ -225,7 +227,7 @@ func (c *Client) beginBare(ctx context.Context, p *part) {
 func (c *Client) bare(ctx context.Context, p *part) (*keelstatepb.WriteResult, *Error) {
 	var others foreign
 	var why *Error
-	var pace pacer
+	pace := pacer{op: observe.Write, since: time.Now()}
 	for n := 0; ; n++ {
 		res, node, e := c.bareOnce(ctx, p)
 		if e == nil {

@@ -274,7 +274,8 @@ func (a *app) connect(ctx context.Context, opts ...keel.Option) (*keel.Client, e
 		if a.twoClusters != nil {
 			return nil, a.twoClusters
 		}
-		c, err := keel.Open(ctx, a.endpoints, append(opts, keel.WithCertsDir(a.certsDir))...)
+		opts = append(opts, keel.WithCertsDir(a.certsDir), keel.WithLogger(a.notices()))
+		c, err := keel.Open(ctx, a.endpoints, opts...)
 		if err != nil {
 			return nil, err
 		}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -145,7 +146,8 @@ func (e *episode) prepare(ctx context.Context) (err error) {
 		}
 	}
 	for n := range e.Clients {
-		opts := []keel.Option{keel.WithAttemptTimeout(time.Second), keel.WithCallTimeout(5 * time.Second)}
+		opts := []keel.Option{keel.WithAttemptTimeout(time.Second), keel.WithCallTimeout(5 * time.Second),
+			keel.WithLogger(slog.New(slog.DiscardHandler))} // waits are what faults are for
 		if n%2 == 1 {
 			opts = append(opts, keel.WithDialer(workload.Flaky(e.Seed+uint64(n), 2000)))
 		}
