@@ -97,7 +97,7 @@ func TestKillUnderThePythonClient(t *testing.T) {
 
 // otherPythonModules finds the test modules that need no Go test to prepare for them, so a new one runs unasked.
 func otherPythonModules(t *testing.T) (modules []string) {
-	prepared := []string{"test_rollback", "test_interop", "test_failover", "test_tls"}
+	prepared := []string{"test_rollback", "test_interop", "test_failover", "test_tls", "test_detours"}
 	tests := os.DirFS(pythonClient + "/tests")
 	noError(t, fs.WalkDir(tests, ".", func(path string, d fs.DirEntry, err error) error {
 		module, isPython := strings.CutSuffix(path, ".py")
@@ -187,6 +187,7 @@ func (p python) failOver(t *testing.T, c *nodes, client *keel.Client) {
 	awaitProgress()
 }
 
+// Nothing listens at the advertised addresses, so the split, the merge and the kill happen to detours.
 func TestKillUnderThePythonClientWithTLS(t *testing.T) {
 	p, c, ca := installPython(t), placeNodes(t, "node", "mem"), t.TempDir()
 	issue := func(args ...string) {
@@ -196,12 +197,14 @@ func TestKillUnderThePythonClientWithTLS(t *testing.T) {
 	issue("init")
 	issue("client", "root", "--admin")
 	for i, n := range c.n {
+		_, err := n.Hide()
+		noError(t, err)
 		issue("node", n.ID)
 		n.Flags = append(n.Flags, "--certs-dir", filepath.Join(ca, n.ID))
 		c.start(i)
 	}
 	t.Setenv("KEELSTATE_CERTS_DIR", filepath.Join(ca, "root"))
 	c.found(3)
-	p.start(t, c, "test_tls")()
+	p.start(t, c, "test_tls", "test_detours")()
 	p.failOver(t, c, c.client(keel.WithCertsDir(filepath.Join(ca, "root"))))
 }

@@ -7,7 +7,7 @@ from unittest import mock
 
 import grpc
 
-from keelstate._connection import Attempt
+from keelstate._link import Attempt
 from keelstate.v1 import common_pb2
 from keelstate.v1 import state_pb2 as pb
 

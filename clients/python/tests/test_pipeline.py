@@ -6,7 +6,7 @@ import threading
 from unittest import mock
 
 from keelstate import INT64, STRING, Fenced, OutcomeUnknown, PositionMismatch
-from keelstate._connection import Attempt
+from keelstate._link import Attempt
 from keelstate._waiting import run
 from keelstate.testing import Node
 from keelstate.v1 import cluster_pb2

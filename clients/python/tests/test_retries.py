@@ -66,7 +66,7 @@ class Retries(ClusterTest):
     def test_timeout_is_an_unknown_outcome(self):
         log = self.space.list("l", INT64)
         log.add("k", 1)
-        with losing_replies(1) as lost, mock.patch("keelstate._connection.time") as clock:
+        with losing_replies(1) as lost, mock.patch("keelstate._retries.time") as clock:
             clock.monotonic = lambda: time.monotonic() + 3600 * len(lost)
             self.assertRaises(OutcomeUnknown, log.add, "k", 2)
         log.add("k", 3)

@@ -5,10 +5,11 @@ from typing import TypeVar
 
 from google.protobuf.message import Message
 
-from ._connection import Connection, M
+from ._connection import Connection
 from ._era import Era
 from ._errors import Error, invalid
 from ._keygroups import key_hashes
+from ._link import M
 from ._operations import Query
 from ._reader import Read
 from ._routed import Routed
@@ -121,4 +122,4 @@ class Api:
         self.sessions.close(self.writer.close())
         self.connection.close()
         self.waiter.close()
-        self.router.join()
+        self.connection.threads.join()

@@ -176,7 +176,7 @@ async def wait(api: Api, flight: Flight, deadline: float) -> Result:
 def _part_result(write: Write) -> PartResult:
     error = None
     if write.lane is not None:
-        error = from_detail(write.lane.pace.expired(), unknown=True)
+        error = from_detail(write.lane.expired(), unknown=True)
     elif write.failure is not None:
         error = from_detail(write.failure, write.unknown)
     return PartResult(write.part.span.shard, write.part.ordinals, error, write.replayed,

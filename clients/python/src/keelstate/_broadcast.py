@@ -10,9 +10,9 @@ import grpc
 
 from ._api import Api
 from ._codecs import Codec, check_codecs
-from ._connection import Attempt
 from ._errors import Error, check_texts, entries_of, invalid
 from ._fork import using_grpc
+from ._link import Attempt, Link
 from ._states import K, V
 from .v1 import nonkeyed_pb2 as pb
 
@@ -85,7 +85,7 @@ class BroadcastCore(Generic[K, V]):
         after: pb.Revision | None = None
         while True:
             try:
-                address, stream, page = self._open_watch(False, after=after)
+                link, stream, page = self._open_watch(False, after=after)
             except Error as e:
                 if after is None or e.reason not in ("compacted", "rolled_back"):
                     if not tolerant or e.reason == "closed":
@@ -101,19 +101,19 @@ class BroadcastCore(Generic[K, V]):
                         yield page
                         self._connection.check_process()
                         if page.leaderless:
-                            self._connection.leave(address)
+                            self._connection.paths.leave(link)
                         page = _join_pages(stream)
             except (grpc.RpcError, StopIteration):
                 continue  # every stream ends at its attempt's deadline, so a silent node is noticed
             finally:
                 stream.cancel()
 
-    def _open_watch(self, linearizable: bool, **fields: Any) -> tuple[str, Any, pb.BroadcastPage]:
+    def _open_watch(self, linearizable: bool, **fields: Any) -> tuple[Link, Any, pb.BroadcastPage]:
         request = pb.WatchBroadcastRequest(state=self._state, freshness=self._fresh(linearizable), **fields)
 
-        def start(attempt: Attempt) -> tuple[str, Any, pb.BroadcastPage]:
+        def start(attempt: Attempt) -> tuple[Link, Any, pb.BroadcastPage]:
             stream = attempt.stream("NonKeyed/Watch", request, pb.BroadcastPage)
-            return attempt.address, stream, _join_pages(stream)
+            return attempt.link, stream, _join_pages(stream)
 
         return self._connection.run(start)
 

@@ -1,88 +1,52 @@
-"""Channels to the nodes, and the retry loop."""
+"""What all calls of a client share, and the retry loop of those that any node answers."""
 
 import os
-import random
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass
-from typing import Any, TypeVar
+import weakref
+from collections.abc import Callable
+from contextlib import closing
+from functools import partial
+from typing import TypeVar
 
 import grpc
 from google.protobuf.message import Message
 
 from ._era import Eras
-from ._errors import Error, detail_of, from_detail
+from ._errors import Error, closed, from_detail
 from ._fork import using_grpc
+from ._link import MAX_MESSAGE_BYTES, Attempt, Link, M
+from ._outage import Outage
+from ._paths import PATH_FAILURES, Paths
+from ._probes import Probe, Probes
+from ._retries import Retries
+from ._threads import Threads
 from ._tls import Certificates
-from .v1 import cluster_pb2, common_pb2
+from .v1.common_pb2 import ErrorDetail
 
 T = TypeVar("T")
-M = TypeVar("M", bound=Message)
 
-_MAX_MESSAGE_BYTES = 16 << 20
 ATTEMPT_SECONDS = 5.0
 _TOPOLOGY_SECONDS = 30.0
-_CHANNEL_OPTIONS = [
-    ("grpc.max_receive_message_length", _MAX_MESSAGE_BYTES),
-    ("grpc.initial_reconnect_backoff_ms", 100),
-    ("grpc.max_reconnect_backoff_ms", 1000),
-    ("grpc.keepalive_time_ms", 10_000),
-    ("grpc.enable_http_proxy", 0),
-]
-# These are not marked retryable, but every request of this client is safe to repeat.
-_TRY_ANOTHER_NODE = ("outcome_unknown", "deadline", "closed", "disk_failed", "identity_mismatch")
-
-
-@dataclass(frozen=True)
-class Attempt:
-    """One try at one node."""
-
-    address: str
-    channel: grpc.Channel
-    seconds: float | None
-    cluster: str
-
-    def call(self, method: str, request: Message, reply: type[M]) -> M:
-        result: M = self._invoke(self.channel.unary_unary, method, request, reply)
-        return result
-
-    def begin(self, method: str, request: Message, reply: type[Message]) -> Any:
-        """Return the future of a call, which can be cancelled."""
-        return self._invoke(lambda *a, **k: self.channel.unary_unary(*a, **k).future, method, request, reply)
-
-    def stream(self, method: str, request: Message, reply: type[Message]) -> Any:
-        return self._invoke(self.channel.unary_stream, method, request, reply)
-
-    def exchange(self, method: str, requests: Iterator[bytes], reply: type[Message]) -> Any:
-        """Open a stream in both directions. It has no deadline."""
-        stub: grpc.StreamStreamMultiCallable[bytes, Message] = self.channel.stream_stream(
-            "/keelstate.v1." + method, response_deserializer=reply.FromString)
-        return stub(requests, metadata=self._metadata())
-
-    def _metadata(self) -> tuple[tuple[str, str], ...]:
-        return (("keelstate-cluster", self.cluster),) if self.cluster else ()
-
-    def _invoke(self, bind: Any, method: str, request: Message, reply: type[Message]) -> Any:
-        stub = bind("/keelstate.v1." + method, response_deserializer=reply.FromString)
-        return stub(request.SerializeToString(), timeout=self.seconds, metadata=self._metadata())
+_STAGGER_SECONDS = 0.25
+_TICK_SECONDS = 0.25
 
 
 class Connection:
     """Uses one node until it fails, and then the next."""
 
-    def __init__(self, endpoints: Iterable[str], certs: Certificates | None, timeout: float) -> None:
+    def __init__(self, endpoints: list[str], certs: Certificates | None, timeout: float) -> None:
         self.timeout = timeout
         # The highest numbers in any answer so far.
         self.revision = self.barrier = 0
         self.eras = Eras()
+        self.threads = Threads()
+        self.paths = Paths(endpoints, certs, self.threads)
+        self.outage = Outage(self.paths)
         self._certs = certs
-        self._endpoints = list(endpoints)
-        self._addresses = list(dict.fromkeys(self._endpoints))  # the first is in use
-        self._channels: dict[str, grpc.Channel] = {}
-        self._cluster = ""
         self._topology_due = time.monotonic()
-        self._lock = threading.Lock()
+        self._ticking = False
+        self._lock = self.paths.lock
         self._closed = threading.Event()
         self._pid = os.getpid()
 
@@ -101,7 +65,7 @@ class Connection:
 
     def call(self, method: str, request: Message, reply: type[M],
              deadline: float | None = None, writes: bool = False, also: tuple[str, ...] = ()) -> M:
-        if request.ByteSize() > _MAX_MESSAGE_BYTES:
+        if request.ByteSize() > MAX_MESSAGE_BYTES:
             raise Error("too_large", "the request has more than 16 MiB; split it")
         return self.run(lambda attempt: attempt.call(method, request, reply), deadline, writes, also)
 
@@ -110,101 +74,125 @@ class Connection:
         """Repeat send until a node decides it or the deadline passes. `also` has more reasons to retry."""
         deadline = deadline or self.deadline()
         if time.monotonic() >= self._topology_due:
-            self._learn_topology(deadline)
-        return self._retry(send, deadline, writes, also)
+            self._learn_topology(Retries(deadline))
+        return self._retry(send, Retries(deadline, writes, also))
 
-    def _retry(self, send: Callable[[Attempt], T], deadline: float, writes: bool,
-               also: tuple[str, ...] = ()) -> T:
-        maybe_applied, pause, seconds = False, 0.01, ATTEMPT_SECONDS
-        untrusted: set[str] = set()
+    def _retry(self, send: Callable[[Attempt], T], retries: Retries) -> T:
+        seconds = ATTEMPT_SECONDS
         while True:
             try:
                 with using_grpc():
-                    attempt = self.attempt(min(seconds, deadline - time.monotonic()))
-                    return send(attempt)
+                    result = send(attempt := self._next_attempt(retries, self.paths.first(), seconds))
+                self.outage.answered()
+                return result
             except grpc.RpcError as e:
-                detail = detail_of(e, attempt.address)
-            except ValueError:  # gRPC's error for a closed channel
-                if not self._closed.is_set():
-                    raise
-                closed = common_pb2.ErrorDetail(reason="closed", message="the client is closed")
-                raise from_detail(closed, maybe_applied) from None
-            if detail.reason == "precondition_failed":
-                raise from_detail(detail)  # the session records it, so it holds for all attempts
-            maybe_applied |= writes and detail.outcome != common_pb2.OUTCOME_NOT_APPLIED
-            if detail.reason in ("unavailable", "unauthenticated") and self._reload_certs(attempt):
-                continue
-            if not (detail.retryable or detail.reason in _TRY_ANOTHER_NODE or detail.reason in also):
-                raise from_detail(detail, maybe_applied)
-            if detail.reason == "unauthenticated":
-                untrusted.add(attempt.address)
-                with self._lock:
-                    if untrusted.issuperset(self._addresses):
-                        raise from_detail(detail, maybe_applied)
-            self.leave(attempt.address)
-            if detail.reason == "deadline":
+                why = self.explain(e, attempt)
+            if not self._failed(retries, attempt, why):
+                self.outage.answered()
+                # The session records a failed condition, so that holds for all attempts.
+                raise from_detail(why, retries.maybe_applied and why.reason != "precondition_failed")
+            if why.reason == "deadline":
                 seconds *= 2  # a large message may need longer
-            wait = max(random.uniform(pause / 2, pause), detail.retry_after_ms / 1000)
-            if time.monotonic() + wait >= deadline:
-                raise from_detail(detail, maybe_applied)
-            self._closed.wait(wait)
-            pause = min(2 * pause, 0.25)
+            self._back_off(retries)
 
-    def addresses(self) -> list[str]:
-        """Return the known nodes. Those that have failed come last."""
-        with self._lock:
-            return list(self._addresses)
+    def _learn_topology(self, retries: Retries) -> None:
+        while True:
+            with using_grpc(), closing(Probes()) as probes:
+                answered = self._ask_in_turn(probes, retries)
+            if answered and (topology := answered.topology):
+                self.paths.prefer(answered.link)
+                if topology.shards:  # an initialization that has none yet may never finish
+                    self.paths.learn(topology)
+                    self._topology_due = time.monotonic() + _TOPOLOGY_SECONDS
+                return
+            self._reload_certs()
+            if not any([self._failed(retries, probe.attempt, probe.why) for probe in probes]):
+                self.outage.answered()
+                raise retries.error()
+            self._back_off(retries)
 
-    def explain(self, error: grpc.RpcError, attempt: Attempt) -> common_pb2.ErrorDetail:
-        """Describe the failure of an attempt at a chosen node, and load certificates that may mend it."""
-        detail = detail_of(error, attempt.address)
-        if detail.reason in ("unavailable", "unauthenticated") and self._reload_certs(attempt):
-            detail.reason, detail.retryable = "unavailable", True
-        return detail
+    def _ask_in_turn(self, probes: Probes, retries: Retries) -> Probe | None:
+        """Ask one more node whenever the others have failed or are slow, so a silent one costs little."""
+        links = self.paths.candidates()
+        stagger = min(_STAGGER_SECONDS, retries.remaining() / (2 * len(links)))
+        for link in links:
+            probes.start(self._next_attempt(retries, link, ATTEMPT_SECONDS))
+            if probes.first_answer(time.monotonic() + stagger) or time.monotonic() >= retries.deadline:
+                break
+        return probes.first_answer(retries.deadline)
 
-    def attempt(self, seconds: float, address: str = "") -> Attempt:
-        with self._lock:
-            if self._closed.is_set():
-                raise ValueError("closed")
-            address = address or self._addresses[0]
-            if address not in self._channels:
-                self._channels[address] = self._dial(address)
-            return Attempt(address, self._channels[address], seconds, self._cluster)
+    def _next_attempt(self, retries: Retries, link: Link, seconds: float) -> Attempt:
+        self._check_open(retries)
+        if not self._ticking:
+            self._start_ticking()
+        seconds = min(seconds, retries.remaining())
+        self.outage.waiting(seconds)
+        return Attempt(link, seconds, self.paths.cluster, self.paths.use(link))
 
-    def _dial(self, address: str) -> grpc.Channel:
-        if self._certs is None:
-            return grpc.insecure_channel(address, _CHANNEL_OPTIONS)
-        return grpc.secure_channel(address, self._certs.credentials(), _CHANNEL_OPTIONS)
+    def _check_open(self, retries: Retries) -> None:
+        if self._closed.is_set():
+            raise closed(retries.maybe_applied)
 
-    def _reload_certs(self, attempt: Attempt) -> bool:
-        """Say whether there are newer certificates than the attempt had."""
-        with self._lock:
-            if self._certs is not None and self._certs.reload():
-                self._channels.clear()  # each closes when its last call is done
-            return self._channels.get(attempt.address) is not attempt.channel
+    def _failed(self, retries: Retries, attempt: Attempt, why: ErrorDetail) -> bool:
+        """Say whether another attempt may succeed."""
+        if why.reason in PATH_FAILURES:
+            self.paths.doubt(attempt.link)
+        if again := retries.note(attempt, why):
+            self.paths.leave(attempt.link)
+        return again
+
+    def _back_off(self, retries: Retries) -> None:
+        self._check_open(retries)
+        if retries.untrusted.issuperset(link.path for link in self.paths.candidates()):
+            self.outage.answered()
+            raise retries.error()
+        self.pause(retries.pause())
+
+    def attempt(self, seconds: float | None, link: Link) -> Attempt:
+        """Begin an attempt at a chosen node."""
+        if self._closed.is_set():
+            raise closed()
+        return Attempt(link, seconds, self.paths.cluster, self.paths.use(link))
+
+    def explain(self, error: grpc.RpcError, attempt: Attempt) -> ErrorDetail:
+        """Describe the failure of an attempt, and load certificates that may mend it."""
+        why = attempt.link.explain(error, attempt.on_trial)
+        if why.reason in ("unavailable", "unauthenticated"):
+            self._reload_certs()
+            if attempt.link.retired:
+                why.reason, why.retryable = "unavailable", True
+        return why
+
+    def _reload_certs(self) -> None:
+        if self._certs is not None and self._certs.reload():
+            self.paths.renew(at_once=False)
 
     def pause(self, seconds: float) -> None:
         """Wait, but no longer than until the client is closed."""
         self._closed.wait(seconds)
 
-    def leave(self, address: str) -> None:
-        """Try the other nodes before this one."""
+    def _start_ticking(self) -> None:
         with self._lock:
-            self._addresses.sort(key=lambda a: a == address)
+            if not self._ticking:
+                tick = weakref.WeakMethod(self._tick)
+                self.threads.spawn(partial(_keep_ticking, tick, self._closed, self.paths), "paths")
+                self._ticking = True
 
-    def _learn_topology(self, deadline: float) -> None:
-        request = cluster_pb2.GetTopologyRequest()
-        topology = self._retry(
-            lambda a: a.call("Cluster/GetTopology", request, cluster_pb2.Topology), deadline, False)
-        members = [n.grpc_address for n in topology.nodes if n.grpc_address and n.state != "removed"]
-        with self._lock:
-            if topology.shards:  # an initialization that has none yet may never finish
-                self._cluster = self._cluster or topology.cluster_id
-                self._topology_due = time.monotonic() + _TOPOLOGY_SECONDS
-            self._addresses = list(dict.fromkeys(self._addresses[:1] + self._endpoints + members))
+    def _tick(self) -> None:
+        self.paths.tick()
+        self.outage.check()
 
     def close(self) -> None:
-        with self._lock:
-            self._closed.set()
-            while self._channels:
-                self._channels.popitem()[1].close()
+        self._closed.set()
+        self.outage.answered()
+        self.paths.close()
+
+
+def _keep_ticking(method: Callable[[], Callable[[], None] | None], stop: threading.Event,
+                  paths: Paths) -> None:
+    """Run until the client is closed, or was dropped without that."""
+    while not stop.wait(_TICK_SECONDS):
+        if (tick := method()) is None:
+            return paths.close()
+        tick()
+        del tick

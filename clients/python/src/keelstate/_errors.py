@@ -1,5 +1,6 @@
 """The client's exceptions, and how gRPC errors become them."""
 
+import re
 import reprlib
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -7,6 +8,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from google.protobuf import any_pb2, empty_pb2
 from google.protobuf import unknown_fields  # type: ignore[attr-defined]  # the stubs lack this module
 
+from ._log import printable
 from .v1 import common_pb2
 
 if TYPE_CHECKING:
@@ -22,7 +24,16 @@ _TLS_HINTS = {
     "certificate verify failed": "the node's certificate is from another CA or has expired; "
                                  "check that ca.crt in certs_dir is the cluster's",
     "is not in peer certificate": "use a host in the node's certificate, or see keelctl certs node --hosts",
+    "hostname verification": "use a host in the node's certificate, or see keelctl certs node --hosts",
 }
+# gRPC drops the sentence with which an endpoint refuses a detour.
+_DETOUR_REFUSALS = {
+    "404": "the endpoint knows no such member",
+    "501": "detours need cluster version 5; finish the upgrade",
+    "502": "the endpoint cannot reach the node either",
+    "503": "the endpoint is not ready, or relays too many connections",
+}
+_CONNECT_PREAMBLE = re.compile(r"^failed to connect to all addresses; last error: \w+: (ipv[46]:\S+: )?")
 
 
 class Error(Exception):
@@ -120,8 +131,8 @@ def with_reason(error: Error, reason: str, message: str) -> Error:
     return other
 
 
-def closed() -> Error:
-    return Error("closed", "the client is closed")
+def closed(unknown: bool = False) -> Error:
+    return (OutcomeUnknown if unknown else Error)("closed", "the client is closed")
 
 
 def refusal(reason: str, message: str, field: str = "", retryable: bool = False) -> common_pb2.ErrorDetail:
@@ -161,14 +172,22 @@ def from_detail(detail: common_pb2.ErrorDetail, unknown: bool = False) -> Error:
     return error
 
 
-def detail_of(error: Any, address: str) -> common_pb2.ErrorDetail:
-    """Return the node's detail of a grpc.RpcError, or make one for a transport error."""
+def node_detail(error: Any) -> common_pb2.ErrorDetail | None:
+    """Return what a node has said in a grpc.RpcError."""
     status = dict(error.trailing_metadata() or ()).get("grpc-status-details-bin", b"")
     for field in unknown_fields.UnknownFieldSet(empty_pb2.Empty.FromString(status)):
         detail = common_pb2.ErrorDetail()
         if field.field_number == _STATUS_DETAILS and any_pb2.Any.FromString(field.data).Unpack(detail):
             return detail
-    code, message = error.code().name.lower(), f"{address}: {error.details()}"
+    return None
+
+
+def transport_detail(error: Any, address: str) -> common_pb2.ErrorDetail:
+    """Describe a grpc.RpcError that no node has sent."""
+    cause = printable(_CONNECT_PREAMBLE.sub("", error.details() or ""))
+    if status := re.search(r"HTTP proxy returned response code (\d+)", cause):
+        cause = _DETOUR_REFUSALS.get(status[1], cause)
+    code, message = error.code().name.lower(), f"{address}: {cause}"
     if code in ("permission_denied", "unauthenticated", "unimplemented"):
         reason = "unsupported" if code == "unimplemented" else code
         return common_pb2.ErrorDetail(reason=reason, message=message, outcome=common_pb2.OUTCOME_NOT_APPLIED)
@@ -177,6 +196,7 @@ def detail_of(error: Any, address: str) -> common_pb2.ErrorDetail:
             return common_pb2.ErrorDetail(reason="unauthenticated", message=message, hint=hint,
                                           outcome=common_pb2.OUTCOME_NOT_APPLIED, retryable=True)
     if code == "deadline_exceeded":
+        message = f"{address}: no answer in time"
         return common_pb2.ErrorDetail(
             reason="deadline", message=message, outcome=common_pb2.OUTCOME_UNKNOWN, retryable=True,
             hint="check the endpoints and the cluster's status, or give the Client a longer timeout")

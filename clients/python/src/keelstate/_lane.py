@@ -88,6 +88,8 @@ class Lane:
         while not self._broken and self._passed < min(len(window), _WINDOW):
             if self._passed and window[self._passed - 1].gate or 0 < self._ramp <= self._in_flight:
                 break
+            if self._in_flight and self._route and self._route.link and self._route.link.retired:
+                break  # the next write takes the new link, where it could overtake those on the old one
             if not window[self._passed].resolved:
                 self._send(self._passed)
             self._passed += 1
@@ -102,7 +104,7 @@ class Lane:
         if not self._in_flight or self._route is None:
             self._route, self._progress = router.route(self.span.lo), time.monotonic()
         route = self._route
-        if not route.address:
+        if not route.link:
             self._break(route, NO_REPLICA)
             return
         # What is resolved needs no place in the order: if it was not executed by now, the
@@ -114,7 +116,7 @@ class Lane:
             session=self._session.id, sequence=write.number, floor=self.window[0].number,
             previous=self.window[index - 1].number if index else 0,
             barrier_seen=router.connection.barrier, metadata_revision=router.connection.revision)
-        pipe = router.pipe(route.address, WRITES)
+        pipe = router.pipe(route.link, WRITES)
         request = header.SerializeToString() + write.part.encoded
         write.flight = pipe, pipe.send(request, partial(self._answer, write, route))
         self._in_flight += 1
@@ -211,8 +213,16 @@ class Lane:
         if write.flight:
             write.flight = None
             self._in_flight -= 1
-        self._resolve(write, self.pace.expired(), False)
+        self._resolve(write, self.expired(), False)
         self.pump()
+
+    def expired(self) -> ErrorDetail:
+        """Describe the timeout of an open write."""
+        pace = self.pace
+        if pace.why is None and self._route:
+            pace = Pace()
+            pace.note(refusal("deadline", f"{self._route.address} does not answer"))
+        return pace.expired()
 
     def refuse(self, write: Write, why: ErrorDetail) -> None:
         """End a write of an abandoned lane."""

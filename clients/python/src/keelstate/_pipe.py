@@ -7,10 +7,11 @@ from typing import Any
 
 import grpc
 
-from ._connection import ATTEMPT_SECONDS, Attempt, Connection
+from ._connection import ATTEMPT_SECONDS, Connection
 from ._distance import AnswerTimes
 from ._errors import Error, refusal
 from ._fork import using_grpc
+from ._link import Attempt, Link
 from ._wire import VARINT
 from .v1 import cluster_pb2, common_pb2, state_pb2
 
@@ -37,9 +38,9 @@ class Pipe:
     or has been idle for a while. Callers of its methods hold `lock`.
     """
 
-    def __init__(self, connection: Connection, lock: threading.Lock, address: str, method: str) -> None:
+    def __init__(self, connection: Connection, lock: threading.Lock, link: Link, method: str) -> None:
         self.open = True
-        self._connection, self._address, self._method = connection, address, method
+        self._connection, self._link, self._method = connection, link, method
         self._lock, self._work = lock, threading.Condition(lock)
         self._tag = 0
         self._queued: dict[int, tuple[bytes, Done]] = {}
@@ -65,6 +66,13 @@ class Pipe:
         self._sent.pop(tag, None)
         return self.recall(tag)
 
+    def still_needed(self) -> bool:
+        """End the stream if its link is retired and nothing waits on it. Say whether it is open."""
+        if self._link.retired and not self._sent and not self._queued:
+            self.open = False
+            self._work.notify()
+        return self.open
+
     def fail(self, why: common_pb2.ErrorDetail) -> None:
         """End the stream. Its status says nothing about the requests that have left."""
         self.open = False
@@ -83,15 +91,15 @@ class Pipe:
             self._queued.pop(next(iter(self._queued)))[1](None, unsent)
 
     def run(self) -> None:
-        why = refusal("unavailable", f"{self._address} has ended the stream", retryable=True)
+        why = refusal("unavailable", f"{self._link.path}: it has ended the stream", retryable=True)
         try:
             with using_grpc():
-                attempt = self._connection.attempt(ATTEMPT_SECONDS, self._address)
+                attempt = self._connection.attempt(ATTEMPT_SECONDS, self._link)
                 try:
                     self._receive(attempt)
                 except grpc.RpcError as e:
                     why = self._connection.explain(e, attempt)
-        except (Error, ValueError) as e:  # ValueError is gRPC's for a closed channel
+        except Error as e:
             why = refusal("closed", str(e))
         finally:
             with self._lock:
@@ -115,6 +123,7 @@ class Pipe:
                         done(result, result.error if result.HasField("error") else None)
                 if self._queued and self._worth_sending():
                     self._work.notify()
+                self.still_needed()
 
     def _messages(self) -> Iterator[bytes]:
         while pieces := self._take():

@@ -10,6 +10,7 @@ import grpc
 from ._connection import ATTEMPT_SECONDS
 from ._errors import Error, closed, from_detail, refusal
 from ._fork import using_grpc
+from ._link import Link
 from ._pipe import READS, Pipe
 from ._router import NO_REPLICA, Pace, Router
 from ._topology import Route
@@ -146,12 +147,12 @@ class Read:
                 if router.closed:
                     raise closed()
                 for request in requests:
-                    if not request.route.address:
+                    if not request.route.link:
                         request.answer(None, NO_REPLICA)
                     elif self._wait_ms:
-                        router.spawn(partial(self._call, request), "read")
+                        router.spawn(partial(self._call, request, request.route.link), "read")
                     else:
-                        pipe = router.pipe(request.route.address, READS)
+                        pipe = router.pipe(request.route.link, READS)
                         request.flight = pipe, pipe.send(request.encoded, request.answer)
             silent: set[str] = set()
             for request in requests:
@@ -175,18 +176,18 @@ class Read:
                 if not request.done.is_set:
                     request.answer(None, refusal("deadline", f"{request.route.address} does not answer"))
 
-    def _call(self, request: _Request) -> None:
+    def _call(self, request: _Request, link: Link) -> None:
         connection, result, failure = self._router.connection, None, None
         message = pb.ReadRequest.FromString(request.encoded)
         try:
             with using_grpc():
-                attempt = connection.attempt(ATTEMPT_SECONDS + self._wait_ms / 1000, request.route.address)
+                attempt = connection.attempt(ATTEMPT_SECONDS + self._wait_ms / 1000, link)
                 try:
                     result = request.follow(attempt.begin("State/Read", message, pb.ReadResult))
                 except grpc.RpcError as e:
                     failure = connection.explain(e, attempt)
                     result = pb.ReadResult()  # the failure is this request's own
-        except (Error, ValueError, grpc.FutureCancelledError) as e:
+        except (Error, grpc.FutureCancelledError) as e:
             failure = refusal("closed", str(e))
         with self._router.lock:
             if not request.done.is_set:

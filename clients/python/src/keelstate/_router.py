@@ -8,9 +8,11 @@ from contextlib import suppress
 
 import grpc
 
-from ._connection import Connection
+from ._connection import ATTEMPT_SECONDS, Connection
 from ._errors import Error, closed, refusal
 from ._fork import using_grpc
+from ._link import Link
+from ._paths import PATH_FAILURES
 from ._pipe import Pipe
 from ._topology import Route, Topology
 from ._waiting import Waiter
@@ -26,7 +28,6 @@ _BUSY = ("overloaded", "session_window", "session_stale", "session_order")
 _ELSEWHERE = (*_UNSETTLED, "not_leader", "no_quorum", "damaged", "shutting_down", "not_founded", "reopen")
 _TURNED_AWAY = ("identity_mismatch", "unauthenticated")
 _REFRESH_SECONDS = 1.0
-_JOIN_SECONDS = 2.0
 
 NO_REPLICA = refusal("unavailable", "no replica of the shard has an address", retryable=True)
 
@@ -40,6 +41,7 @@ class Pace:
 
     def __init__(self) -> None:
         self.why: common_pb2.ErrorDetail | None = None
+        self.trouble = ""  # why no path to the node was found
         self._rounds = 0
         self._settling = False
         self._at_once = True
@@ -64,8 +66,10 @@ class Pace:
     def expired(self) -> common_pb2.ErrorDetail:
         """Describe a timeout by its cause."""
         cause = f" ({self.why.reason}: {self.why.message or self.why.hint})" if self.why else ""
-        return refusal("deadline", f"no answer in time{cause}; check the cluster's status and that its nodes "
-                       "can be reached at the addresses in it, or use a longer timeout")
+        if self.trouble:
+            cause += f"; tried {self.trouble}"
+        return refusal("deadline", f"no answer in time{cause}; check the endpoints and the cluster's status, "
+                       "or use a longer timeout")
 
 
 class Router:
@@ -83,9 +87,9 @@ class Router:
         self._leaders: dict[int, str] = {}
         self._hints: dict[int, str] = {}
         self._turns: dict[int, int] = {}
-        self._pipes: dict[tuple[str, str], Pipe] = {}
+        self._pipes: dict[tuple[Link, str], Pipe] = {}
         self._refreshing = False
-        self._threads: list[threading.Thread] = []
+        self.spawn = connection.threads.spawn
 
     @property
     def topology(self) -> Topology:
@@ -120,6 +124,7 @@ class Router:
                 if shard.leader_hint and self._hints.get(shard.id) != shard.leader_hint:
                     self._hints[shard.id] = self._leaders[shard.id] = shard.leader_hint
                     news = True
+            self.connection.paths.learn(answer)
             self._topology = Topology(answer, old)
             self.connection.saw(revision=answer.revision)
             if old and old.layout is not self._topology.layout:
@@ -129,15 +134,16 @@ class Router:
     def _refresh(self) -> None:
         """Ask one node after the other until one has news."""
         try:
-            request, known = cluster_pb2.GetTopologyRequest(), list(self.topology.addresses.values())
-            for address in dict.fromkeys(self.connection.addresses() + known):
-                with suppress(Error, ValueError), using_grpc():  # the client may be closed meanwhile
-                    attempt = self.connection.attempt(_REFRESH_SECONDS, address)
+            request = cluster_pb2.GetTopologyRequest()
+            for link in self.connection.paths.candidates():
+                with suppress(Error), using_grpc():  # the client may be closed meanwhile
+                    attempt = self.connection.attempt(_REFRESH_SECONDS, link)
                     try:
                         if self.learn(attempt.call("Cluster/GetTopology", request, cluster_pb2.Topology)):
                             return
                     except grpc.RpcError:
-                        self.connection.leave(address)
+                        self.connection.paths.doubt(link)
+                        self.connection.paths.leave(link)
         finally:
             with self.lock:
                 self._refreshing = False
@@ -148,18 +154,7 @@ class Router:
             while self._pipes:
                 self._pipes.popitem()[1].fail(refusal("closed", "the client is closed"))
 
-    def join(self) -> None:
-        """Wait for the threads. They end once the router and the connection are closed."""
-        deadline = time.monotonic() + _JOIN_SECONDS
-        for thread in self._threads:
-            thread.join(max(deadline - time.monotonic(), 0))
-
     # The caller of the remaining methods holds the lock.
-
-    def spawn(self, work: Callable[[], None], name: str) -> None:
-        thread = threading.Thread(target=work, name="keelstate-" + name, daemon=True)
-        thread.start()
-        self._threads = [*filter(threading.Thread.is_alive, self._threads), thread]
 
     def refresh(self) -> None:
         if not self._refreshing and not self.closed:
@@ -176,28 +171,33 @@ class Router:
         if node not in topology.addresses and (replicas := topology.replicas[span.shard]):
             turn = self._turns[span.shard] = self._turns.get(span.shard, 0) + 1
             node = replicas[turn % len(replicas)]
+        self.connection.outage.waiting(min(self.connection.timeout, ATTEMPT_SECONDS))
         return Route(span, topology.epochs[span.shard], topology.incarnation, node,
-                     topology.addresses.get(node, ""))
+                     *self.connection.paths.member(node))
 
     def leader(self, shard: int) -> str:
         return self._leaders.get(shard, "")
 
-    def pipe(self, address: str, method: str) -> Pipe:
-        pipe = self._pipes.get((address, method))
+    def pipe(self, link: Link, method: str) -> Pipe:
+        pipe = self._pipes.get((link, method))
         if pipe is None or not pipe.open:
-            pipe = Pipe(self.connection, self.lock, address, method)
+            self._pipes = {key: old for key, old in self._pipes.items() if old.still_needed()}
+            pipe = Pipe(self.connection, self.lock, link, method)
             self.spawn(pipe.run, "stream")
-            self._pipes[address, method] = pipe
+            self._pipes[link, method] = pipe
         return pipe
 
     def answered(self, route: Route) -> None:
         self._leaders[route.span.shard] = route.node
+        self.connection.outage.answered()
 
     def failed(self, route: Route, why: common_pb2.ErrorDetail, pace: Pace) -> None:
         """Take in a failure that calls for another attempt."""
         busy = why.reason in _BUSY or why.retryable and why.retry_after_ms and why.reason not in _ELSEWHERE
         redirected = not busy and why.leader_hint not in ("", route.node)
         pace.note(why, redirected and why.reason == "not_leader")
+        if route.link and why.reason in PATH_FAILURES:
+            pace.trouble = str(self.connection.paths.doubt(route.link)) or pace.trouble
         if busy:
             return
         if redirected:
@@ -214,5 +214,7 @@ class Router:
         """
         if why.reason not in _TURNED_AWAY:
             return None
+        if route.on_trial:
+            return False
         nodes.add(route.node)
         return nodes.issuperset(self.topology.replicas.get(route.span.shard, ()))

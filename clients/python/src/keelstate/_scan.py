@@ -1,6 +1,5 @@
 """Scans key groups in order, each at the shard that has it at the time."""
 
-import dataclasses
 import threading
 import time
 from collections.abc import Generator, Sequence
@@ -9,15 +8,13 @@ from contextlib import closing
 import grpc
 
 from ._connection import ATTEMPT_SECONDS
-from ._errors import closed, from_detail, refusal
+from ._errors import from_detail, refusal
 from ._fork import using_grpc
 from ._reader import read_again
 from ._router import NO_REPLICA, Pace, Router
 from ._topology import Route
 from .v1 import common_pb2
 from .v1 import state_pb2 as pb
-
-_SILENT = refusal("deadline", "the node has sent no page in time")
 
 
 class Broken(Exception):
@@ -33,14 +30,14 @@ def cursor_group(cursor: bytes, key_groups: int) -> int:
 
 def stream(router: Router, route: Route, request: pb.ScanRequest) -> Generator[pb.ScanPage, None, None]:
     """Each page has the time of an attempt. What the consumer takes for its items does not count."""
-    if not route.address:
+    if not route.link:
         raise Broken(NO_REPLICA)
     with using_grpc():
+        attempt = router.connection.attempt(None, route.link)
         try:
-            attempt = dataclasses.replace(router.connection.attempt(0, route.address), seconds=None)
             call = attempt.stream("State/Scan", request, pb.ScanPage)
-        except ValueError:  # gRPC's error for a closed channel
-            raise closed() from None
+        except grpc.RpcError as e:
+            raise Broken(router.connection.explain(e, attempt)) from None
         try:
             while True:
                 timer = threading.Timer(ATTEMPT_SECONDS, call.cancel)
@@ -52,10 +49,12 @@ def stream(router: Router, route: Route, request: pb.ScanRequest) -> Generator[p
                     timer.cancel()
                 if page is None:
                     return
+                router.connection.outage.answered()
                 yield page
                 router.connection.check_process()
         except grpc.RpcError as e:
-            raise Broken(_SILENT if call.cancelled() else router.connection.explain(e, attempt)) from None
+            silent = refusal("deadline", f"{route.address} has sent no page in time")
+            raise Broken(silent if call.cancelled() else router.connection.explain(e, attempt)) from None
         finally:
             call.cancel()
 

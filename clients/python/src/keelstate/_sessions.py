@@ -5,9 +5,10 @@ from collections import deque
 from contextlib import suppress
 from dataclasses import dataclass
 
-from ._connection import Connection, M
+from ._connection import Connection
 from ._era import Era
 from ._errors import Error
+from ._link import M
 from .v1 import cluster_pb2, nonkeyed_pb2, state_pb2
 
 _RENEW_SECONDS = 30.0

@@ -3,6 +3,7 @@
 from typing import NamedTuple
 
 from ._errors import Error
+from ._link import Link
 from .v1 import cluster_pb2
 
 
@@ -59,10 +60,15 @@ class Topology:
 
 
 class Route(NamedTuple):
-    """Where one attempt goes. The address is empty if no replica has one."""
+    """Where one attempt goes. It has no link if no replica has an address."""
 
     span: Span
     epoch: int
     incarnation: int
     node: str
-    address: str
+    link: Link | None
+    on_trial: bool  # the node's first search had not ended
+
+    @property
+    def address(self) -> str:
+        return str(self.link.path) if self.link else ""
