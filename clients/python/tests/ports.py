@@ -17,7 +17,6 @@ class Port:
     """It refuses connections until `lead_to` is called."""
 
     def __init__(self, address: str = "127.0.0.1:0") -> None:
-        self.frozen = False  # nothing passes any more, as with a node that hangs
         self.detours: set[socket.socket] = set()  # the open connections that began with CONNECT
         self._targets: tuple[str, ...] = ()
         self._clients: list[socket.socket] = []
@@ -52,7 +51,7 @@ class Port:
             while data := (source := select.select(ends, [], [])[0][-1]).recv(1 << 16):
                 if data.startswith(b"CONNECT "):
                     self.detours.add(client)
-                if targets and not self.frozen:
+                if targets:
                     (server if source is client else client).sendall(data)
         self.detours.discard(client)
 

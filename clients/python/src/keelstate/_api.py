@@ -1,5 +1,6 @@
 """What the handles of one client share, and the choice between routed requests and the streams."""
 
+import threading
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import TypeVar
 
@@ -8,6 +9,7 @@ from google.protobuf.message import Message
 from ._connection import Connection
 from ._era import Era
 from ._errors import Error, invalid
+from ._interrupts import close_aside
 from ._keygroups import key_hashes
 from ._link import M
 from ._operations import Query
@@ -36,23 +38,27 @@ class Api:
         # Each sends what a Joiner holds for a keyspace and era, so that no watermark overtakes it.
         self.before_watermark: dict[Callable[[], Awaitable[None]], tuple[str, Era]] = {}
         self.declarations: dict[int, common_pb2.Declaration] = {}  # as they were when last seen
+        self._closing = threading.Lock()
 
     async def blocking(self, call: Callable[[], T]) -> T:
         self.connection.check_process()
         return await self.waiter.call(call)
 
-    async def call(self, method: str, request: Message, reply: type[M], writes: bool = False) -> M:
-        return await self.blocking(lambda: self.connection.call(method, request, reply, writes=writes))
+    async def call(self, method: str, request: Message, reply: type[M], writes: bool = False,
+                   deadline: float | None = None) -> M:
+        deadline = deadline or self.connection.deadline()  # before the call waits for a thread
+        return await self.blocking(lambda: self.connection.call(method, request, reply, deadline, writes))
 
     def declared(self, declaration: common_pb2.Declaration) -> None:
         self.declarations[declaration.id] = declaration
 
-    async def hashes(self, cells: Sequence[tuple[int, bytes]]) -> list[int]:
+    async def hashes(self, cells: Sequence[tuple[int, bytes]], deadline: float | None = None) -> list[int]:
         """Return the hashes of keys, each given with its state."""
         known = self.declarations
         if any(state not in known for state, _ in cells):  # another client's handle has made it
             request = cluster_pb2.ListStatesRequest(branched=True, jobs_and_timers=True)
-            reply = await self.call("Cluster/ListStates", request, cluster_pb2.ListStatesResponse)
+            reply = await self.call("Cluster/ListStates", request, cluster_pb2.ListStatesResponse,
+                                    deadline=deadline)
             self.connection.saw(revision=reply.revision)
             for declaration in reply.declarations:
                 self.declared(declaration)
@@ -86,20 +92,22 @@ class Api:
         if not self.direct:
             result = await self.blocking(lambda: self.routed.read(*queries, deadline=deadline))
             return result.answers, result.token.incarnation
-        hashes = await self.hashes([(query.state, query.key) for query in queries])
+        hashes = await self.hashes([(query.state, query.key) for query in queries], deadline)
         read = await self.read_at([query.SerializeToString() for query in queries], hashes, deadline)
         return read.checked(), read.token.incarnation if read.token else 0
 
     async def write_routed(self, mutations: Sequence[pb.Mutation], conditions: Iterable[pb.Precondition] = (),
                            in_session: bool = True) -> None:
+        deadline = self.connection.deadline()
         with self.connection.eras.writing() as era:
-            await self.blocking(lambda: self.routed.write(mutations, conditions, era, in_session))
+            await self.blocking(lambda: self.routed.write(mutations, conditions, era, in_session, deadline))
 
     async def write_non_keyed(self, request: nonkeyed_pb2.NonKeyedWriteRequest) -> int:
         """Return the revision of the write."""
+        deadline = self.connection.deadline()
         with self.connection.eras.writing() as era:
-            position = await self.blocking(
-                lambda: self.sessions.write("NonKeyed/Write", request, nonkeyed_pb2.NonKeyedPosition, era))
+            position = await self.blocking(lambda: self.sessions.write(
+                "NonKeyed/Write", request, nonkeyed_pb2.NonKeyedPosition, era, deadline))
         return self.saw_non_keyed(position)
 
     def saw_non_keyed(self, position: nonkeyed_pb2.NonKeyedPosition, read_in: Era | None = None) -> int:
@@ -118,8 +126,16 @@ class Api:
 
     def close(self) -> None:
         self.connection.check_process()
-        self.router.close()
-        self.sessions.close(self.writer.close())
-        self.connection.close()
-        self.waiter.close()
-        self.connection.threads.join()
+        self.connection.closing = True
+        close_aside(self._close)
+
+    def _close(self) -> None:
+        with self._closing:
+            self.connection.closer = threading.current_thread()
+            try:
+                self.router.close()
+                self.sessions.close(self.writer.close())
+            finally:
+                self.connection.close()
+                self.waiter.close()
+            self.connection.threads.join()

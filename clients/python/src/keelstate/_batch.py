@@ -98,9 +98,10 @@ class BatchCore:
             raise invalid("it has conditions but no mutation; add one", "batch")
         layout = (await api.router.ready(api.waiter, deadline)).layout
         if self._unhashed:
-            for ordinal, found in zip(self._unhashed, await api.hashes(list(self._unhashed.values()))):
+            hashes = await api.hashes(list(self._unhashed.values()), deadline)
+            for ordinal, found in zip(self._unhashed, hashes):
                 self._hashes[ordinal] = found
-        guarded = await api.hashes([(c.state, c.key) for c in conditions]) if conditions else []
+        guarded = await api.hashes([(c.state, c.key) for c in conditions], deadline) if conditions else []
         return Content(self._mutations, layout.groups(self._hashes), self._common.SerializeToString(),
                        self._common.atomic or bool(conditions), layout.groups(guarded))
 

@@ -586,7 +586,7 @@ class Client:
         return run(share(self._api, worker, workers))
 
     def close(self) -> None:
-        """Batches that are still open fail."""
+        """Fail the calls and batches that are still open. It may be repeated, and called at any moment."""
         self._api.close()
 
     def __enter__(self) -> Self:

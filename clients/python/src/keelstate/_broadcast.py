@@ -61,8 +61,9 @@ class BroadcastCore(Generic[K, V]):
         return None if entry is None else self._decode(entry)
 
     async def _entries(self, linearizable: bool) -> dict[K, V | None]:
-        era = self._connection.eras.current
-        _, stream, page = await self._api.blocking(lambda: self._open_watch(linearizable, copy_only=True))
+        era, deadline = self._connection.eras.current, self._connection.deadline()
+        _, stream, page = await self._api.blocking(
+            lambda: self._open_watch(linearizable, deadline, copy_only=True))
         stream.cancel()
         self._api.saw_non_keyed(page.position, era)
         return self._update(page).entries
@@ -80,12 +81,14 @@ class BroadcastCore(Generic[K, V]):
                         await self._api.waiter.finish(on_error(error))
                 yield updates
 
-    def _pages(self, tolerant: bool) -> Generator[pb.BroadcastPage | Error, None, None]:
+    def _pages(self, tolerant: bool,
+               deadline: float | None = None) -> Generator[pb.BroadcastPage | Error, None, None]:
         """Yield whole revisions, and a report each second. If `tolerant`, yield errors too, and go on."""
         after: pb.Revision | None = None
         while True:
+            until, deadline = deadline, None  # it is only for the first page
             try:
-                link, stream, page = self._open_watch(False, after=after)
+                link, stream, page = self._open_watch(False, until, after=after)
             except Error as e:
                 if after is None or e.reason not in ("compacted", "rolled_back"):
                     if not tolerant or e.reason == "closed":
@@ -108,14 +111,15 @@ class BroadcastCore(Generic[K, V]):
             finally:
                 stream.cancel()
 
-    def _open_watch(self, linearizable: bool, **fields: Any) -> tuple[Link, Any, pb.BroadcastPage]:
+    def _open_watch(self, linearizable: bool, deadline: float | None = None,
+                    **fields: Any) -> tuple[Link, Any, pb.BroadcastPage]:
         request = pb.WatchBroadcastRequest(state=self._state, freshness=self._fresh(linearizable), **fields)
 
         def start(attempt: Attempt) -> tuple[Link, Any, pb.BroadcastPage]:
             stream = attempt.stream("NonKeyed/Watch", request, pb.BroadcastPage)
             return attempt.link, stream, _join_pages(stream)
 
-        return self._connection.run(start)
+        return self._connection.run(start, deadline)
 
     async def _write(self, op: pb.NonKeyedOp, entries: Iterable[pb.BroadcastEntry]) -> int:
         request = pb.NonKeyedWriteRequest(state=self._state, op=op, entries=entries)

@@ -15,6 +15,7 @@ from google.protobuf.message import Message
 from ._era import Eras
 from ._errors import Error, closed, from_detail
 from ._fork import using_grpc
+from ._interrupts import held
 from ._link import MAX_MESSAGE_BYTES, Attempt, Link, M
 from ._outage import Outage
 from ._paths import PATH_FAILURES, Paths
@@ -43,6 +44,9 @@ class Connection:
         self.threads = Threads()
         self.paths = Paths(endpoints, certs, self.threads)
         self.outage = Outage(self.paths)
+        self.routing_lock = threading.RLock()  # the router's
+        self.closing = False  # from then on, only the thread `closer` begins attempts
+        self.closer: threading.Thread | None = None
         self._certs = certs
         self._topology_due = time.monotonic()
         self._ticking = False
@@ -57,6 +61,9 @@ class Connection:
     def deadline(self) -> float:
         """Start a call and return its deadline."""
         self.check_process()
+        if held(self.routing_lock) or held(self._lock):
+            raise Error("conflict", "a signal handler has interrupted a call of this client, and can only "
+                        "close it; let the handler set a flag, and make this call afterwards")
         return time.monotonic() + self.timeout
 
     def saw(self, revision: int = 0, barrier: int = 0) -> None:
@@ -130,7 +137,7 @@ class Connection:
         return Attempt(link, seconds, self.paths.cluster, self.paths.use(link))
 
     def _check_open(self, retries: Retries) -> None:
-        if self._closed.is_set():
+        if self.closing and (self._closed.is_set() or self.closer is not threading.current_thread()):
             raise closed(retries.maybe_applied)
 
     def _failed(self, retries: Retries, attempt: Attempt, why: ErrorDetail) -> bool:
@@ -150,7 +157,7 @@ class Connection:
 
     def attempt(self, seconds: float | None, link: Link) -> Attempt:
         """Begin an attempt at a chosen node."""
-        if self._closed.is_set():
+        if self.closing:
             raise closed()
         return Attempt(link, seconds, self.paths.cluster, self.paths.use(link))
 

@@ -16,7 +16,7 @@ class Era:
     def __init__(self, floor: int = 0) -> None:
         self.incarnation: int | None = None
         self.floor = floor  # sessions of earlier incarnations are known to have ended
-        self._lock = threading.Lock()
+        self._lock = threading.RLock()
 
     def saw(self, incarnation: int) -> None:
         with self._lock:
@@ -34,7 +34,7 @@ class Era:
 class Eras:
     def __init__(self) -> None:
         self.current = Era()
-        self._lock = threading.Lock()
+        self._lock = threading.RLock()
 
     @contextmanager
     def writing(self, began: Era | None = None) -> Iterator[Era]:

@@ -128,9 +128,10 @@ class KeyspaceCore(Generic[K]):
         await api.writer.flush(api.connection.deadline())
         await api.write_routed([watermark], in_session=False)
 
-    async def _states(self) -> dict[str, common_pb2.Declaration]:
+    async def _states(self, deadline: float | None = None) -> dict[str, common_pb2.Declaration]:
         request = cluster_pb2.ListStatesRequest(keyspace=self._name, jobs_and_timers=True)
-        reply = await self._api.call("Cluster/ListStates", request, cluster_pb2.ListStatesResponse)
+        reply = await self._api.call(
+            "Cluster/ListStates", request, cluster_pb2.ListStatesResponse, deadline=deadline)
         self._api.connection.saw(revision=reply.revision)
         return {d.name: d for d in reply.declarations if d.keyspace == self._name}
 
@@ -147,7 +148,8 @@ class KeyspaceCore(Generic[K]):
             wanted.update(ttl_ms=ttl.duration // MILLISECOND, ttl_options=common_pb2.TtlOptions(
                 refresh_on_read=ttl.refresh_on_read, event_time=ttl.event_time))
         # Look first: the caller may lack the role to declare.
-        state = (await self._states()).get(name)
+        deadline = self._api.connection.deadline()
+        state = (await self._states(deadline)).get(name)
         differs = not state or any(getattr(state, field) != value for field, value in wanted.items())
         if feed is not None:
             age, size = feed.max_age // MILLISECOND if feed.max_age else 0, feed.max_bytes or 0
@@ -156,23 +158,24 @@ class KeyspaceCore(Generic[K]):
             same = have.id and age in (0, have.retention_ms) and size in (0, have.retention_bytes)
             differs = differs or not same
         if not state or differs:
-            state = await self._declare(name, **wanted)
+            state = await self._declare(name, deadline, **wanted)
         self._api.declared(state)
         return self._api, state.id, self._keys
 
     async def _remove_feed(self, name: str) -> None:
-        if (state := (await self._states()).get(name)) is None:
+        deadline = self._api.connection.deadline()
+        if (state := (await self._states(deadline)).get(name)) is None:
             raise Error("undeclared_state", f"{self._name} has no state {name!r}; check the name", "name")
         if state.HasField("feed"):
             await self._declare(
-                name, remove_feed=True, kind=state.kind, key_type=state.key_type, function=state.function,
-                user_key_type=state.user_key_type, value_type=state.value_type,
+                name, deadline, remove_feed=True, kind=state.kind, key_type=state.key_type,
+                function=state.function, user_key_type=state.user_key_type, value_type=state.value_type,
                 codec_version=0 if state.schema else state.codec_version)
 
-    async def _declare(self, name: str, **fields: Any) -> common_pb2.Declaration:
+    async def _declare(self, name: str, deadline: float, **fields: Any) -> common_pb2.Declaration:
         request = cluster_pb2.DeclareStateRequest(
             declaration=common_pb2.Declaration(keyspace=self._name, name=name, **fields))
         reply = await self._api.call(
-            "Cluster/DeclareState", request, cluster_pb2.DeclareStateResponse, writes=True)
+            "Cluster/DeclareState", request, cluster_pb2.DeclareStateResponse, writes=True, deadline=deadline)
         self._api.connection.saw(revision=reply.revision)
         return reply.declaration

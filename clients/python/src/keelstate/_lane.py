@@ -82,6 +82,14 @@ class Lane:
         write.lane = self
         self.window.append(write)
 
+    def forget(self, writes: list[Write]) -> None:
+        """Undo any part of `add` and `pump` for the newest writes. The lock was held since, so none left."""
+        while self.window and self.window[-1] in writes:
+            if flight := self.window.pop().flight:
+                flight[0].recall(flight[1])
+        self._passed = min(self._passed, len(self.window))
+        self._in_flight = sum(write.flight is not None for write in self.window)
+
     def pump(self) -> None:
         """Send what may be sent, or start the pause of a broken lane."""
         window = self.window
@@ -118,7 +126,8 @@ class Lane:
             barrier_seen=router.connection.barrier, metadata_revision=router.connection.revision)
         pipe = router.pipe(route.link, WRITES)
         request = header.SerializeToString() + write.part.encoded
-        write.flight = pipe, pipe.send(request, partial(self._answer, write, route))
+        write.flight = pipe, pipe.next_tag  # first, so that `forget` finds whatever is queued
+        pipe.send(request, partial(self._answer, write, route))
         self._in_flight += 1
 
     def _answer(self, write: Write, route: Route, result: state_pb2.WriteResult | None,

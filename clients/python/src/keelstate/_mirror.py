@@ -21,7 +21,7 @@ class MirrorCore(Generic[K, V]):
 
     def __init__(self, source: BroadcastCore[K, V]) -> None:
         self._source, self._api = source, source._api
-        self._lock = threading.Lock()
+        self._lock = threading.RLock()
         self._entries: dict[bytes, tuple[K, V | None] | Error] = {}
         self._revision = 0
         self._failure: Error | None = None
@@ -62,13 +62,14 @@ class MirrorCore(Generic[K, V]):
 
     def _check(self) -> None:
         self._api.connection.check_process()
-        if self._closed or self._api.router.closed:
+        if self._closed or self._api.connection.closing:
             raise Error("closed", "the mirror or its client is closed")
         if self._failure:
             raise _copy(self._failure)
 
     async def _open(self) -> None:
-        era, pages = self._api.connection.eras.current, self._source._pages(tolerant=True)
+        era, deadline = self._api.connection.eras.current, self._api.connection.deadline()
+        pages = self._source._pages(tolerant=True, deadline=deadline)
         first = await self._api.blocking(lambda: next(pages))
         if isinstance(first, Error):
             pages.close()

@@ -38,7 +38,7 @@ class Pipe:
     or has been idle for a while. Callers of its methods hold `lock`.
     """
 
-    def __init__(self, connection: Connection, lock: threading.Lock, link: Link, method: str) -> None:
+    def __init__(self, connection: Connection, lock: "threading.RLock", link: Link, method: str) -> None:
         self.open = True
         self._connection, self._link, self._method = connection, link, method
         self._lock, self._work = lock, threading.Condition(lock)
@@ -48,6 +48,10 @@ class Pipe:
         self._call: Any = None
         self._last_message = 0.0
         self._times = AnswerTimes()
+
+    @property
+    def next_tag(self) -> int:
+        return self._tag + 1
 
     def send(self, request: bytes, done: Done) -> int:
         """Queue an encoded request without a tag, and return its tag."""

@@ -144,7 +144,7 @@ class Read:
         router, abandoned = self._router, False
         try:
             with router.lock:
-                if router.closed:
+                if router.connection.closing:
                     raise closed()
                 for request in requests:
                     if not request.route.link:

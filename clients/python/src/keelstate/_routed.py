@@ -44,16 +44,16 @@ class Routed:
         return self._read_parts(queries[:half], deadline) + self._read_parts(queries[half:], deadline)
 
     def write(self, mutations: Iterable[pb.Mutation], conditions: Iterable[pb.Precondition], era: Era,
-              in_session: bool) -> None:
+              in_session: bool, deadline: float) -> None:
         request = pb.WriteRequest(
             route=True, mutations=mutations, preconditions=conditions,
             metadata_revision=self.connection.revision, barrier_seen=self.connection.barrier)
         if in_session:
-            result = self._sessions.write("State/Write", request, pb.WriteResult, era)
+            result = self._sessions.write("State/Write", request, pb.WriteResult, era, deadline)
         else:
             if era.incarnation is not None:
                 request.incarnation, request.exact_incarnation = era.incarnation, True
-            result = self.connection.call("State/Write", request, pb.WriteResult, writes=True,
+            result = self.connection.call("State/Write", request, pb.WriteResult, deadline, writes=True,
                                           also=() if request.exact_incarnation else ("rolled_back",))
             era.saw(result.token.incarnation)
         self.connection.saw(barrier=result.token.barrier)

@@ -1,7 +1,6 @@
 """Finds the leader of each shard, and keeps the streams to the nodes."""
 
 import random
-import threading
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -11,6 +10,7 @@ import grpc
 from ._connection import ATTEMPT_SECONDS, Connection
 from ._errors import Error, closed, refusal
 from ._fork import using_grpc
+from ._interrupts import uninterrupted
 from ._link import Link
 from ._paths import PATH_FAILURES
 from ._pipe import Pipe
@@ -80,7 +80,7 @@ class Router:
 
     def __init__(self, connection: Connection) -> None:
         self.connection = connection
-        self.lock = threading.Lock()
+        self.lock = connection.routing_lock
         self.closed = False
         self.on_layout: Callable[[], None] = lambda: None  # called with the lock
         self._topology: Topology | None = None
@@ -113,6 +113,9 @@ class Router:
 
     def learn(self, answer: cluster_pb2.Topology) -> bool:
         """Take in a topology, and say whether it had news. The caller does not hold the lock."""
+        return uninterrupted(lambda: self._learn(answer))
+
+    def _learn(self, answer: cluster_pb2.Topology) -> bool:
         if not answer.shards:
             return False
         with self.lock:

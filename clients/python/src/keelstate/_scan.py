@@ -28,8 +28,12 @@ def cursor_group(cursor: bytes, key_groups: int) -> int:
     return int.from_bytes(cursor[2:2 + size], "big") if len(cursor) >= 2 + size and cursor[0] == 1 else -1
 
 
-def stream(router: Router, route: Route, request: pb.ScanRequest) -> Generator[pb.ScanPage, None, None]:
-    """Each page has the time of an attempt. What the consumer takes for its items does not count."""
+def stream(router: Router, route: Route, request: pb.ScanRequest,
+           deadline: float | None = None) -> Generator[pb.ScanPage, None, None]:
+    """Each page has the time of an attempt, and the first at most until `deadline`.
+
+    What the consumer takes for its items does not count.
+    """
     if not route.link:
         raise Broken(NO_REPLICA)
     with using_grpc():
@@ -40,7 +44,8 @@ def stream(router: Router, route: Route, request: pb.ScanRequest) -> Generator[p
             raise Broken(router.connection.explain(e, attempt)) from None
         try:
             while True:
-                timer = threading.Timer(ATTEMPT_SECONDS, call.cancel)
+                left, deadline = (deadline or router.connection.deadline()) - time.monotonic(), None
+                timer = threading.Timer(min(ATTEMPT_SECONDS, left), call.cancel)
                 timer.daemon = True
                 timer.start()
                 try:
@@ -79,7 +84,7 @@ def scan(router: Router, request: pb.ScanRequest, lo: int,
             request.incarnation = route.incarnation
         complete = False
         try:
-            with closing(stream(router, route, request)) as pages:
+            with closing(stream(router, route, request, deadline)) as pages:
                 for page in pages:
                     begun, complete, request.cursor = True, not page.cursor, page.cursor
                     era.saw(request.incarnation)

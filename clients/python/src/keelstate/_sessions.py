@@ -34,8 +34,7 @@ class Sessions:
         self._idle: deque[Session] = deque()  # its appends and pops are thread-safe
 
     def write(self, method: str, request: state_pb2.WriteRequest | nonkeyed_pb2.NonKeyedWriteRequest,
-              reply: type[M], era: Era) -> M:
-        deadline = self._connection.deadline()
+              reply: type[M], era: Era, deadline: float) -> M:
         session = self._borrow(era, deadline)
         try:
             era.check(session.incarnation)

@@ -98,7 +98,7 @@ class LoopWaiter(Waiter):
     def __init__(self) -> None:
         self._threads = ThreadPoolExecutor(_BLOCKING_CALLS, "keelstate-call")
         self._woken: dict[asyncio.AbstractEventLoop, list[asyncio.Future[None]]] = {}
-        self._lock = threading.Lock()
+        self._lock = threading.RLock()  # a signal's handler may close a mirror
 
     async def wait(self, signal: Signal, deadline: float) -> bool:
         if not signal.is_set:
@@ -177,7 +177,7 @@ class Turns:
     def __init__(self, waiter: Waiter, renewed: Callable[[], float] = float) -> None:
         self._waiter, self._renewed = waiter, renewed
         self._line: deque[Signal] = deque()
-        self._lock = threading.Lock()
+        self._lock = threading.RLock()
 
     @property
     def idle(self) -> bool:
@@ -194,10 +194,18 @@ class Turns:
                 raise Error("deadline", f"the timeout passed while waiting for {what}; call again")
             yield
         finally:
-            with self._lock:
+            try:
+                self._leave(mine)
+            except BaseException:  # from a signal's handler; the turn must still pass on
+                self._leave(mine)
+                raise
+
+    def _leave(self, mine: Signal) -> None:
+        with self._lock:
+            if mine in self._line:
                 self._line.remove(mine)
-                if self._line:
-                    self._line[0].set()
+            if self._line:
+                self._line[0].set()
 
 
 def run(call: Awaitable[T]) -> T:

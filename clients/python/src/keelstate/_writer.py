@@ -3,9 +3,11 @@
 import threading
 import time
 from contextlib import suppress
+from functools import partial
 
 from ._era import Era
 from ._errors import Error, closed, refusal
+from ._interrupts import held, uninterrupted
 from ._lane import Lane, Write
 from ._parts import DIVIDED, Content, Part, cut
 from ._router import Router
@@ -17,6 +19,7 @@ from .v1.common_pb2 import ErrorDetail
 _MAX_OPEN_BYTES = 64 << 20
 _MAX_OPEN_BATCHES = 4096
 _TICK_SECONDS = 0.25
+_EXPIRED = refusal("session_ended", "the session's lease has expired")
 _OUTLIVED = refusal("session_ended", "the cluster was rolled back or recovered")
 
 
@@ -109,7 +112,7 @@ class Writer:
     def _admit(self, parts: list[Part], layout: Layout, era: Era) -> Flight | None:
         """Number all parts in one step, so that batches have the same order at every shard."""
         with self._router.lock:
-            if self._router.closed:
+            if self._router.connection.closing:
                 raise closed()
             session = self._usable(era)
             if session is None or self._full() or layout is not self._router.topology.layout:
@@ -123,6 +126,12 @@ class Writer:
             if not self._ticking:
                 self._router.spawn(self._keep_time, "clock")
                 self._ticking = True
+            self._launch(flight, session, parts)
+            return flight
+
+    def _launch(self, flight: Flight, session: Session, parts: list[Part]) -> None:
+        open_bytes = self._bytes
+        try:
             self._flights.add(flight)
             self._bytes += flight.size
             flight.open = len(parts)
@@ -132,7 +141,12 @@ class Writer:
                 self._lane(session, part.span).add(flight.writes[-1])
             for part in parts:
                 self._lanes[part.span].pump()
-            return flight
+        except BaseException:  # a signal's handler may raise at any step
+            self._flights.discard(flight)
+            self._bytes = open_bytes
+            for lane in self._lanes.values():
+                lane.forget(flight.writes)
+            raise
 
     def land(self, flight: Flight) -> None:
         self._flights.remove(flight)
@@ -142,6 +156,10 @@ class Writer:
 
     def withdraw(self, flight: Flight) -> None:
         """Take back the parts that no attempt can have applied. The others stay open."""
+        if not held(self._router.lock):  # the garbage collector may end a call in any thread
+            uninterrupted(lambda: self._withdraw(flight))
+
+    def _withdraw(self, flight: Flight) -> None:
         with self._router.lock:
             for write in flight.writes:
                 if write.lane is not None:
@@ -181,15 +199,17 @@ class Writer:
             if self._outlived(session, era):  # a shard has heard of a rollback before the node that answered
                 self._router.connection.pause(0.05)
         elif self._outlived(session, era):
-            with self._router.lock:
-                self._end(session, _OUTLIVED)
+            uninterrupted(partial(self._give_up, session, _OUTLIVED))
         else:
             self._renew(session, deadline)
 
     def _renew(self, session: Session, deadline: float) -> None:
         if not self._sessions.renew(session, deadline):
-            with self._router.lock:
-                self._end(session, refusal("session_ended", "the session's lease has expired"))
+            uninterrupted(partial(self._give_up, session, _EXPIRED))
+
+    def _give_up(self, session: Session, why: ErrorDetail) -> None:
+        with self._router.lock:
+            self._end(session, why)
 
     def close(self) -> list[Session]:
         """Fail what is open, and return the session to close. The router is closed."""

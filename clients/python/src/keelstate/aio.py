@@ -609,7 +609,7 @@ class Client:
         return await share(self._api, worker, workers)
 
     async def close(self) -> None:
-        """Batches that are still open fail."""
+        """Fail the calls and batches that are still open. It may be repeated, and called at any moment."""
         await asyncio.to_thread(self._api.close)
 
     async def __aenter__(self) -> Self:
