@@ -46,19 +46,20 @@ func TestPythonWheel(t *testing.T) {
 		t.Run(libraries, func(t *testing.T) {
 			site := t.TempDir()
 			from := site // where grpcio and protobuf must come from
+			pytest, passed := []string{"-m", "pytest", "-p", "no:cacheprovider", "-q"}, "7 passed"
 			if libraries == "debian" {
 				from = "/usr/lib/python3/"
+				pytest, passed = append(pytest, "--ignore", "test_metrics.py"), "3 passed" // without the extra
 				pip(t, "install", "--target", site, "pytest")
 				pip(t, "install", "--target", site, "--no-deps", wheels[0])
 			} else {
-				pip(t, "install", "--target", site, "pytest", wheels[0])
+				pip(t, "install", "--target", site, "pytest", "opentelemetry-sdk==1.46.2", wheels[0]+"[metrics]")
 			}
 			out, err := python(t, site, "", "-c", "import grpc, google.protobuf as p; print(grpc.__file__); print(p.__file__)")
 			if err != nil || strings.Count("\n"+out, "\n"+from) != 2 {
 				t.Fatalf("the libraries are not from %s: %v\n%s", from, err, out)
 			}
-			pytest := []string{"-m", "pytest", "-p", "no:cacheprovider", "-q"}
-			if out, err := python(t, site, node, pytest...); err != nil || !strings.Contains(out, "3 passed") {
+			if out, err := python(t, site, node, pytest...); err != nil || !strings.Contains(out, passed) {
 				t.Errorf("with a node: %v\n%s", err, out)
 			}
 			if out, err := python(t, site, node+"-absent", pytest...); err == nil || !strings.Contains(out, "set KEELSTATE_NODE_BINARY to its path") {

@@ -28,6 +28,7 @@ class Misuse(ClusterTest):
             ("function: use a str", lambda: self.space.reducing("r", sum, INT64)),
             ("function: use a str", lambda: self.space.aggregating("a", max, INT64, INT64)),
             ("timeout: .*seconds", lambda: self.connect(timeout=timedelta(seconds=3))),
+            ("meter_provider: use a", lambda: self.connect(meter_provider="otlp")),
             ("entries: use a dict", lambda: entries.put_all("a", [(7, 7)])),
             ("entries: use a dict", lambda: self.client.broadcast(self.name, INT64, INT64).put_all([(7, 7)])),
             ("conditions: use a list", lambda: self.client.commit(

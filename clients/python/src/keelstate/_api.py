@@ -73,7 +73,8 @@ class Api:
     async def read_at(self, queries: list[bytes], hashes: list[int], deadline: float,
                       wait_ms: int = 0) -> Read:
         """Send each query to the shard of a key's hash, or of a key group in its place."""
-        layout = (await self.router.ready(self.waiter, deadline)).layout
+        with self.connection.metrics.opening("read"):
+            layout = (await self.router.ready(self.waiter, deadline)).layout
         read = Read(self.router, self.waiter, queries, layout.groups(hashes), wait_ms)
         await read.run(deadline)
         return read
@@ -85,12 +86,15 @@ class Api:
             return query._decode(read.checked())
         encoded = b"".join(fields(pb.ReadRequest.QUERIES_FIELD_NUMBER, query._encoded))
         queries = list(pb.ReadRequest.FromString(encoded).queries)
-        return query._decode(await self.blocking(lambda: self.routed.read_all(queries, deadline)))
+        with self.connection.metrics.call("read"):
+            answers = await self.blocking(lambda: self.routed.read_all(queries, deadline))
+        return query._decode(answers)
 
     async def ask_together(self, *queries: pb.Query, deadline: float) -> tuple[Sequence[pb.Answer], int]:
         """Return the answers to small queries for one key, and the incarnation that they are of."""
         if not self.direct:
-            result = await self.blocking(lambda: self.routed.read(*queries, deadline=deadline))
+            with self.connection.metrics.call("read"):
+                result = await self.blocking(lambda: self.routed.read(*queries, deadline=deadline))
             return result.answers, result.token.incarnation
         hashes = await self.hashes([(query.state, query.key) for query in queries], deadline)
         read = await self.read_at([query.SerializeToString() for query in queries], hashes, deadline)
@@ -99,7 +103,7 @@ class Api:
     async def write_routed(self, mutations: Sequence[pb.Mutation], conditions: Iterable[pb.Precondition] = (),
                            in_session: bool = True) -> None:
         deadline = self.connection.deadline()
-        with self.connection.eras.writing() as era:
+        with self.connection.metrics.call("write"), self.connection.eras.writing() as era:
             await self.blocking(lambda: self.routed.write(mutations, conditions, era, in_session, deadline))
 
     async def write_non_keyed(self, request: nonkeyed_pb2.NonKeyedWriteRequest) -> int:

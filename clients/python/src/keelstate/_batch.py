@@ -1,6 +1,7 @@
 """Batches of writes, and what becomes of them."""
 
 import reprlib
+import time
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Self
@@ -109,9 +110,18 @@ class BatchCore:
         with self._api.connection.eras.writing(era):
             return await self._api.writer.start(await self._content(deadline), era, deadline)
 
-    async def _start(self, deadline: float | None = None) -> Flight:
+    async def _start(self) -> Flight:
+        """The batch is measured until it is resolved, whether or not anybody waits for it."""
+        metrics, began = self._api.connection.metrics, time.monotonic()
+        with metrics.opening("write"):
+            flight = await self._send_once(self._api.connection.deadline())
+        if metrics.on:
+            flight.done.subscribe(lambda: metrics.ended("write", began, next(
+                (write.failure.reason for write in flight.writes if write.failure), "")))
+        return flight
+
+    async def _send_once(self, deadline: float) -> Flight:
         self._check_unsent()
-        deadline = deadline or self._api.connection.deadline()
         self._sent = True
         try:
             return await self._send(self._api.connection.eras.current, deadline)
@@ -120,8 +130,11 @@ class BatchCore:
             raise
 
     async def _commit(self) -> Result:
-        deadline = self._api.connection.deadline()
-        flight = await self._start(deadline)
+        with self._api.connection.metrics.call("write"):
+            return await self._send_and_wait(self._api.connection.deadline())
+
+    async def _send_and_wait(self, deadline: float) -> Result:
+        flight = await self._send_once(deadline)
         try:
             return await self._finish(flight, deadline)
         except Error as e:
@@ -160,6 +173,7 @@ async def wait(api: Api, flight: Flight, deadline: float) -> Result:
         api.writer.withdraw(flight)
     with api.router.lock:
         result = Result([_part_result(write) for write in flight.writes])
+    api.connection.metrics.publish()
     errors = [part.error for part in result.parts if part.error]
     if not errors:
         return result

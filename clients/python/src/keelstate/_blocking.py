@@ -16,6 +16,7 @@ from ._join import JoinCore, JoinerCore, JoinRow, L
 from ._joinsend import JoinRecord
 from ._joinwrite import JoinWrite, deliver, prepare
 from ._keyspace import TTL, Feed, KeyspaceCore
+from ._metrics import MeterProvider
 from ._mirror import MirrorCore
 from ._operatorlist import OperatorListCore, open_operator_list
 from ._ownedbatch import OwnedBatchCore, flush_owner
@@ -537,11 +538,13 @@ class Client:
     `certs_dir` turns on TLS; it is a directory from `keelctl certs client`.
     `timeout` bounds each call with its retries, in seconds.
     `direct` sends all keyed calls to the leaders of their shards, as batches and scans always are.
+    `meter_provider` gets the client's metrics, in place of OpenTelemetry's global one.
     """
 
     def __init__(self, endpoints: str | Iterable[str], *, certs_dir: str | os.PathLike[str] | None = None,
-                 timeout: float = 30.0, direct: bool = False) -> None:
-        self._api = connect(endpoints, certs_dir, timeout, Waiter(), direct=direct)
+                 timeout: float = 30.0, direct: bool = False,
+                 meter_provider: MeterProvider | None = None) -> None:
+        self._api = connect(endpoints, certs_dir, timeout, meter_provider, Waiter(), direct=direct)
 
     def keyspace(self, name: str, keys: Codec[K]) -> Keyspace[K]:
         """Return a handle for the states whose keys have this codec. It makes no network call."""

@@ -17,6 +17,7 @@ from ._errors import Error, closed, from_detail
 from ._fork import using_grpc
 from ._interrupts import held
 from ._link import MAX_MESSAGE_BYTES, Attempt, Link, M
+from ._metrics import Metrics, Operation
 from ._outage import Outage
 from ._paths import PATH_FAILURES, Paths
 from ._probes import Probe, Probes
@@ -31,18 +32,22 @@ ATTEMPT_SECONDS = 5.0
 _TOPOLOGY_SECONDS = 30.0
 _STAGGER_SECONDS = 0.25
 _TICK_SECONDS = 0.25
+# These requests are steps of a call that is measured elsewhere. Any other is a control call.
+_STEPS: dict[str, Operation | None] = {
+    "State/Write": "write", "State/Read": "read", "Cluster/GetTopology": None}
 
 
 class Connection:
     """Uses one node until it fails, and then the next."""
 
-    def __init__(self, endpoints: list[str], certs: Certificates | None, timeout: float) -> None:
-        self.timeout = timeout
+    def __init__(self, endpoints: list[str], certs: Certificates | None, timeout: float,
+                 metrics: Metrics) -> None:
+        self.timeout, self.metrics = timeout, metrics
         # The highest numbers in any answer so far.
         self.revision = self.barrier = 0
         self.eras = Eras()
         self.threads = Threads()
-        self.paths = Paths(endpoints, certs, self.threads)
+        self.paths = Paths(endpoints, certs, self.threads, metrics)
         self.outage = Outage(self.paths)
         self.routing_lock = threading.RLock()  # the router's
         self.closing = False  # from then on, only the thread `closer` begins attempts
@@ -74,15 +79,17 @@ class Connection:
              deadline: float | None = None, writes: bool = False, also: tuple[str, ...] = ()) -> M:
         if request.ByteSize() > MAX_MESSAGE_BYTES:
             raise Error("too_large", "the request has more than 16 MiB; split it")
-        return self.run(lambda attempt: attempt.call(method, request, reply), deadline, writes, also)
+        return self.run(lambda attempt: attempt.call(method, request, reply), deadline, writes, also,
+                        _STEPS.get(method, "control"))
 
     def run(self, send: Callable[[Attempt], T], deadline: float | None = None, writes: bool = False,
-            also: tuple[str, ...] = ()) -> T:
+            also: tuple[str, ...] = (), operation: Operation | None = "control") -> T:
         """Repeat send until a node decides it or the deadline passes. `also` has more reasons to retry."""
         deadline = deadline or self.deadline()
-        if time.monotonic() >= self._topology_due:
-            self._learn_topology(Retries(deadline))
-        return self._retry(send, Retries(deadline, writes, also))
+        with self.metrics.call(operation if operation == "control" else None):
+            if time.monotonic() >= self._topology_due:
+                self._learn_topology(Retries(operation, deadline))
+            return self._retry(send, Retries(operation, deadline, writes, also))
 
     def _retry(self, send: Callable[[Attempt], T], retries: Retries) -> T:
         seconds = ATTEMPT_SECONDS
@@ -153,7 +160,11 @@ class Connection:
         if retries.untrusted.issuperset(link.path for link in self.paths.candidates()):
             self.outage.answered()
             raise retries.error()
-        self.pause(retries.pause())
+        seconds = retries.pause()
+        self.metrics.retried(retries.operation, retries.why.reason)
+        if retries.why.reason == "overloaded":
+            self.metrics.throttled(retries.why.field, seconds)
+        self.pause(seconds)
 
     def attempt(self, seconds: float | None, link: Link) -> Attempt:
         """Begin an attempt at a chosen node."""
@@ -187,6 +198,7 @@ class Connection:
 
     def _tick(self) -> None:
         self.paths.tick()
+        self.metrics.publish()
         self.outage.check()
 
     def close(self) -> None:

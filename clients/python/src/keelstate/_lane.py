@@ -62,7 +62,7 @@ class Lane:
     def __init__(self, router: Router, session: Session, span: Span, on_pause: Callable[[], None],
                  on_session_end: Callable[[ErrorDetail], None]) -> None:
         self.span = span
-        self.pace = Pace()
+        self.pace = Pace("write")
         self.window: list[Write] = []  # by number, from the lowest open one
         self.resume_at: float | None = None
         self._router, self._session = router, session
@@ -178,7 +178,7 @@ class Lane:
 
     def _decided(self, write: Write, failure: ErrorDetail | None, unknown: bool) -> None:
         if self.pace.why is not None and not self._broken:
-            self.pace = Pace()
+            self.pace = Pace("write")
         self._resolve(write, failure, unknown)
 
     def _resolve(self, write: Write, failure: ErrorDetail | None, unknown: bool) -> None:

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from ._fork import using_grpc
 from ._link import Link, Path
 from ._log import log, printable
+from ._metrics import Metrics
 from ._probes import Failures
 from ._search import Search
 from ._threads import Threads
@@ -36,10 +37,11 @@ class _Peer:
 class Paths:
     """`lock` guards it, and may be taken under the router's. It is never held during I/O."""
 
-    def __init__(self, endpoints: list[str], certs: Certificates | None, threads: Threads) -> None:
+    def __init__(self, endpoints: list[str], certs: Certificates | None, threads: Threads,
+                 metrics: Metrics) -> None:
         self.cluster = ""
         self.lock = threading.RLock()
-        self._certs, self._threads = certs, threads
+        self._certs, self._threads, self._metrics = certs, threads, metrics
         self._closed = False
         self._links: set[Link] = set()
         self._endpoints = [_Peer(self._new_link(Path(address))) for address in dict.fromkeys(endpoints)]
@@ -142,6 +144,7 @@ class Paths:
             self._closed = True
         self.renew(at_once=True)
         self._report()
+        self._metrics.publish()
 
     def _new_link(self, path: Path) -> Link:
         link = Link(path, self._certs)
@@ -191,6 +194,7 @@ class Paths:
         with self._reporting:
             detoured = [] if self._closed else [p for p in self._members.values() if p.link.path.via]
             before, self._detours = self._detours, len(detoured)
+            self._metrics.detours(len(detoured) - before)
             if detoured and not before:
                 path = detoured[0].link.path
                 log.warning("%s", printable(

@@ -105,6 +105,19 @@ class Read:
         return answers
 
     async def run(self, deadline: float) -> None:
+        # The caller raises the errors of answers when it takes them, and here they are only counted.
+        ran = False
+        try:
+            with self._router.connection.metrics.call("read"):
+                await self._run(deadline)
+                ran = True
+                if self._failed:
+                    self.checked()
+        except Error:
+            if not ran:
+                raise
+
+    async def _run(self, deadline: float) -> None:
         connection = self._router.connection
         era = connection.eras.current
         todo = list(range(len(self._queries)))

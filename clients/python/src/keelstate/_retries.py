@@ -5,6 +5,7 @@ import time
 
 from ._errors import Error, from_detail, refusal
 from ._link import Attempt, Path
+from ._metrics import Operation
 from ._paths import PATH_FAILURES
 from ._probes import Failures
 from .v1.common_pb2 import OUTCOME_NOT_APPLIED, ErrorDetail
@@ -18,8 +19,9 @@ _UNTRIED = refusal("deadline", "the timeout passed before the request could be s
 class Retries:
     """`also` has more reasons to retry."""
 
-    def __init__(self, deadline: float, writes: bool = False, also: tuple[str, ...] = ()) -> None:
-        self.deadline = deadline
+    def __init__(self, operation: Operation | None, deadline: float, writes: bool = False,
+                 also: tuple[str, ...] = ()) -> None:
+        self.operation, self.deadline = operation, deadline
         self.maybe_applied = False
         self.why = _UNTRIED
         self.untrusted: set[Path] = set()

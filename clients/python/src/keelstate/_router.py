@@ -4,6 +4,7 @@ import random
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 
 import grpc
 
@@ -12,6 +13,7 @@ from ._errors import Error, closed, refusal
 from ._fork import using_grpc
 from ._interrupts import uninterrupted
 from ._link import Link
+from ._metrics import Operation
 from ._paths import PATH_FAILURES
 from ._pipe import Pipe
 from ._topology import Route, Topology
@@ -39,7 +41,9 @@ def _weight(why: common_pb2.ErrorDetail) -> int:
 class Pace:
     """Times the retries of one call or lane, and remembers what has held it up."""
 
-    def __init__(self) -> None:
+    def __init__(self, operation: Operation = "read") -> None:
+        self.operation = operation
+        self.on_pause: Callable[[float], None] | None = None  # hears how long the next one is
         self.why: common_pb2.ErrorDetail | None = None
         self.trouble = ""  # why no path to the node was found
         self._rounds = 0
@@ -61,6 +65,9 @@ class Pace:
         pause = 0 if self._at_once and not self._rounds else random.uniform(pause / 2, pause)
         pause = max(pause, self._asked)
         self._rounds, self._at_once, self._asked = self._rounds + 1, True, 0.0
+        if self.on_pause:
+            self.on_pause(pause)
+        self.on_pause = None
         return pause
 
     def expired(self) -> common_pb2.ErrorDetail:
@@ -199,6 +206,9 @@ class Router:
         busy = why.reason in _BUSY or why.retryable and why.retry_after_ms and why.reason not in _ELSEWHERE
         redirected = not busy and why.leader_hint not in ("", route.node)
         pace.note(why, redirected and why.reason == "not_leader")
+        self.connection.metrics.retried(pace.operation, why.reason)
+        if why.reason == "overloaded":
+            pace.on_pause = partial(self.connection.metrics.throttled, why.field)
         if route.link and why.reason in PATH_FAILURES:
             pace.trouble = str(self.connection.paths.doubt(route.link)) or pace.trouble
         if busy:

@@ -70,9 +70,15 @@ def scan(router: Router, request: pb.ScanRequest, lo: int,
 
     A rollback ends a scan that has begun, which would otherwise mix what was with what is.
     """
+    with router.connection.metrics.call("scan"):
+        yield from _pages(router, request, lo, hi)
+
+
+def _pages(router: Router, request: pb.ScanRequest, lo: int,
+           hi: int) -> Generator[Sequence[pb.ScanItem], None, None]:
     connection = router.connection
     era, limited, begun = connection.eras.current, request.limit > 0, False
-    pace, deadline = Pace(), connection.deadline()
+    pace, deadline = Pace("scan"), connection.deadline()
     refusers: set[str] = set()
     while lo < hi:
         with router.lock:
@@ -95,7 +101,7 @@ def scan(router: Router, request: pb.ScanRequest, lo: int,
                     if limited:
                         request.limit -= len(page.items)
                     yield page.items
-                    pace, deadline = Pace(), connection.deadline()
+                    pace, deadline = Pace("scan"), connection.deadline()
             complete = True
         except Broken as broken:
             why = broken.why
@@ -105,9 +111,10 @@ def scan(router: Router, request: pb.ScanRequest, lo: int,
         if lo <= (group := cursor_group(request.cursor, router.topology.layout.key_groups)) < hi:
             lo = group
         with router.lock:
-            router.failed(route, why, pace)
             if not (read_again(router, route, why, refusers) or why.reason == "rolled_back" and not begun):
+                router.refresh()
                 raise from_detail(why)
+            router.failed(route, why, pace)
         if time.monotonic() + (pause := pace.next()) >= deadline:
             raise from_detail(pace.expired())
         connection.pause(pause)

@@ -173,7 +173,8 @@ class StateCore(Generic[K, V, R]):
 
     async def _scan(self, decode: Callable[[pb.ScanItem], T], key_groups: range | None, all_namespaces: bool,
                     limit: int | None, keys_only: bool = False) -> AsyncGenerator[Iterable[T], None]:
-        count = await self._api.key_groups()
+        with self._api.connection.metrics.opening("scan"):
+            count = await self._api.key_groups()
         groups = range(count) if key_groups is None else key_groups
         if not isinstance(groups, range) or groups.step != 1 or not 0 <= groups.start <= groups.stop <= count:
             raise invalid(f"use a range(lo, hi) within range({count}), not {groups!r}", "key_groups")
