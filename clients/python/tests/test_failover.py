@@ -11,6 +11,8 @@ from support import CERTS_DIR, ENDPOINTS, ClusterTest
 KEYS = 4
 ACCOUNTS = [f"account {n}" for n in range(24)]
 IN_FLIGHT = 8
+# The nodes of the cluster with TLS are hidden, so a client there needs a second endpoint to outlive its first.
+STARTS = [[first, ENDPOINTS[n - 1]] if CERTS_DIR else [first] for n, first in enumerate(ENDPOINTS)]
 
 
 class Failover(ClusterTest):
@@ -72,7 +74,7 @@ class Failover(ClusterTest):
 
     async def tasks(self):
         """Each round is written by several tasks, and then read, scanned and mirrored."""
-        async with aio.Client(ENDPOINTS[0], certs_dir=CERTS_DIR, timeout=90) as client:
+        async with aio.Client(STARTS[0], certs_dir=CERTS_DIR, timeout=90) as client:
             space, latest = client.keyspace("failover", STRING), client.broadcast("mirrored", STRING, INT64)
             rounds = await space.reducing("rounds", "sum", INT64)
             sums, done = await space.reducing("tasks", "sum", INT64), 0
@@ -88,8 +90,8 @@ class Failover(ClusterTest):
             self.assertGreater(done, 1)
 
     def test_every_write_is_applied_once(self):
-        # Two threads share each client, and one client loses its only endpoint.
-        clients = [self.connect(endpoint) for endpoint in ENDPOINTS] * 2
+        # Two threads share each client, and one client loses the endpoint that it uses.
+        clients = [self.connect(endpoints) for endpoints in STARTS] * 2
         with ThreadPoolExecutor(len(clients) + 3) as pool:
             others = [pool.submit(self.pipeline, self.connect()), pool.submit(asyncio.run, self.tasks()),
                       pool.submit(self.job, self.connect())]
