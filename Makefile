@@ -261,6 +261,10 @@ python-facade: python-deps ## regenerate the Python client's aio.py from _blocki
 python: python-deps ## test the Python client against real nodes
 	$(GO) test ./tests/crashtest -run Python -count=1
 
+.PHONY: protocol-suite
+protocol-suite: ## check a client against docs/writing-a-client.md: DRIVER='command' ARGS= (docs/protocol-suite.md)
+	@$(GO) run ./client/internal/protocolsuite $(ARGS) $(DRIVER)
+
 .PHONY: java-tools flink-tools java flink-jar flink-demo flink-test flink-conformance bench-flink
 test: java-tools
 tools: flink-tools

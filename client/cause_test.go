@@ -33,7 +33,7 @@ func TestUnreachableLeaderIsNamedAndNothingIsApplied(t *testing.T) {
 	for _, silent := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFake(t, 2)
-			f.change(false, func() { f.leader = 1 })
+			f.Change(false, func() { f.Leader = 1 })
 			var reachable atomic.Bool
 			c := f.client(WithDialer(func(ctx context.Context, address string) (net.Conn, error) {
 				switch {
@@ -66,7 +66,7 @@ func TestUnreachableLeaderIsNamedAndNothingIsApplied(t *testing.T) {
 			wantNotApplied(t, "write with a successor", err, fakeAddress(1))
 			reachable.Store(true)
 			_, err = second.Wait(t.Context())
-			if applied, _ := f.seen(); err != nil || !slices.Equal(applied, []string{"kept"}) {
+			if applied, _ := f.Seen(); err != nil || !slices.Equal(applied, []string{"kept"}) {
 				t.Errorf("silent %v: applied %q, %v", silent, applied, err)
 			}
 		})
@@ -78,11 +78,11 @@ func TestDeadlineNamesTheRefusalAndKeepsDoubt(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFake(t, 1)
 			var attempts atomic.Int32
-			f.setScript(func(int, *keelstatepb.WriteRequest) deed {
+			f.SetScript(func(int, *keelstatepb.WriteRequest) deed {
 				if attempts.Add(1) == 1 {
-					return deed{refuse: first}
+					return deed{Refuse: first}
 				}
-				return deed{refuse: base.ErrDiskFull}
+				return deed{Refuse: base.ErrDiskFull}
 			})
 			c := f.client(WithCallTimeout(333 * time.Millisecond))
 			defer f.end(c)

@@ -14,7 +14,7 @@ func TestCloseEndsCalls(t *testing.T) {
 	f := newFake(t, 1)
 	c := f.client()
 	v := f.value(c)
-	f.setScript(func(int, *keelstatepb.WriteRequest) deed { return deed{hang: true} })
+	f.SetScript(func(int, *keelstatepb.WriteRequest) deed { return deed{} })
 	p := c.Batch().Add(v.SetOp("a", "x")).Start(testContext(t))
 	if p.err != nil {
 		t.Fatal(p.err)
@@ -41,7 +41,7 @@ func TestCloseWithoutNodesEnds(t *testing.T) {
 	if _, err := v.Set(testContext(t), "a", "x"); err != nil {
 		t.Fatal(err)
 	}
-	f.nodes[0].server.Stop()
+	f.nodes[0].Server.Stop()
 	closed := make(chan error, 1)
 	go func() { closed <- c.Close(context.Background()) }()
 	select {

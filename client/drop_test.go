@@ -99,9 +99,9 @@ func TestSilentNodeGathersNothing(t *testing.T) {
 	f := newFake(t, 2)
 	c := f.client(WithAttemptTimeout(20 * time.Millisecond))
 	v := f.value(c)
-	f.setScript(func(node int, _ *keelstatepb.WriteRequest) deed {
+	f.SetScript(func(node int, _ *keelstatepb.WriteRequest) deed {
 		if node == 0 {
-			return deed{hang: true}
+			return deed{}
 		}
 		return normal
 	})
@@ -109,8 +109,8 @@ func TestSilentNodeGathersNothing(t *testing.T) {
 	if p.err != nil {
 		t.Fatal(p.err)
 	}
-	waitFor(t, func() bool { _, n := f.seen(); return n >= 4 }) // some attempts
-	f.change(false, func() { f.leader = 1 })
+	waitFor(t, func() bool { _, n := f.Seen(); return n >= 4 }) // some attempts
+	f.Change(false, func() { f.Leader = 1 })
 	if _, err := p.Wait(testContext(t)); err != nil {
 		t.Fatal(err)
 	}
@@ -127,33 +127,6 @@ func TestSilentNodeGathersNothing(t *testing.T) {
 	}
 }
 
-// All attempts of a write name the incarnation of the first.
-func TestIncarnationIsPinned(t *testing.T) {
-	f := newFake(t, 1)
-	f.incarnation = 3
-	v := f.value(f.client())
-	f.setScript(func(int, *keelstatepb.WriteRequest) deed {
-		if _, n := f.seen(); n > 1 {
-			return normal
-		}
-		f.change(false, func() { f.incarnation = 4 })
-		waitFor(t, func() bool { return v.client.topo.Load().incarnation == 4 })
-		return deed{apply: true, cut: true}
-	})
-	if _, err := v.Set(testContext(t), "a", "x"); err != nil {
-		t.Fatal(err)
-	}
-	if len(f.writes) != 2 || f.writes[0].Incarnation != 3 || f.writes[1].Incarnation != 3 {
-		t.Fatalf("the attempts are %v", f.writes)
-	}
-	if _, err := v.Set(testContext(t), "a", "y"); !errors.Is(err, ErrIncarnation) || len(f.writes) != 2 {
-		t.Fatalf("the first write after the change: %v, with the attempts %v", err, f.writes)
-	}
-	if _, err := v.Set(testContext(t), "a", "y"); err != nil || f.writes[2].Incarnation != 4 {
-		t.Fatalf("%v; the next write is %v", err, f.writes[2])
-	}
-}
-
 // A refresh asks on where a node knows nothing newer.
 func TestRefreshGoesOn(t *testing.T) {
 	f := newFake(t, 3)
@@ -161,10 +134,10 @@ func TestRefreshGoesOn(t *testing.T) {
 	if err := c.Ready(testContext(t)); err != nil {
 		t.Fatal(err)
 	}
-	f.mu.Lock()
-	f.knows = map[int]uint64{0: 1, 1: 1} // these two stay at the first revision
-	f.mu.Unlock()
-	f.change(true, func() { f.epoch = 2 })
+	f.Lock()
+	f.Knows = map[int]uint64{0: 1, 1: 1} // these two stay at the first revision
+	f.Unlock()
+	f.Change(true, func() { f.Epoch = 2 })
 	c.refresh()
 	waitFor(t, func() bool { return c.topo.Load().revision == 2 })
 }

@@ -19,7 +19,7 @@ func TestANewIncarnationIsReportedOnceWhoeverNotices(t *testing.T) {
 		if _, err := v.Set(testContext(t), "a", "before"); err != nil {
 			t.Fatal(err)
 		}
-		f.change(notices != "the topology", func() { f.incarnation, f.sessions[1].ended = 1, true })
+		f.Change(notices != "the topology", func() { f.Incarnation, f.Sessions[1].Ended = 1, true })
 		waitFor(t, func() bool {
 			c.mu.Lock()
 			defer c.mu.Unlock()

@@ -41,7 +41,7 @@ func TestReadyNamesTheFounding(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFake(t, 1, &operations{list: tc.list})
-			f.change(false, func() { f.founding = true })
+			f.Change(false, func() { f.Founding = true })
 			c := f.client()
 			v := f.value(c)
 			var e *Error
@@ -62,7 +62,7 @@ func TestReadyNamesTheFounding(t *testing.T) {
 			if !errors.Is(e, ErrNotReady) || e.Outcome != OutcomeNotApplied || !e.Retryable {
 				t.Fatalf("got %+v", e)
 			}
-			f.change(false, func() { f.founding = false })
+			f.Change(false, func() { f.Founding = false })
 			if _, err := v.Set(testContext(t), "a", "x"); err != nil {
 				t.Fatalf("after the founding: %v", err)
 			}

@@ -309,7 +309,7 @@ func (l *lane) noteEnded(w *write, attempt uint64, e *Error) {
 func (l *lane) finalLocked(w *write, res *keelstatepb.WriteResult, e *Error) {
 	l.session.client.noteIncarnation(e)
 	w.replayed = res.GetReplayed()
-	if w.maybe && !w.replayed && (denied(e) || e.Code == base.ErrUndeclared.Reason || e.Code == base.ErrIncarnation.Reason || e.Code == base.ErrQuota.Reason) {
+	if w.maybe && !w.replayed && !conclusive(e) {
 		// The state may have been dropped, the role lost or the cap reached after an attempt was applied.
 		e.Outcome = OutcomeUnknown
 	}
@@ -586,11 +586,17 @@ func final(e *Error, transport error) bool {
 	if transport != nil {
 		return false
 	}
+	// Going by the detail covers the reasons of later releases too.
+	refused := !e.Retryable && e.Outcome == OutcomeNotApplied && !turnedAway(e) && e.Code != base.ErrClosed.Reason
+	return refused || conclusive(e)
+}
+
+// conclusive says that a refusal holds for all attempts of a write: the session records it, or each would get it.
+func conclusive(e *Error) bool {
 	switch e.Code {
-	case base.ErrPrecondition.Reason, base.ErrInvalid.Reason, base.ErrTooLarge.Reason, base.ErrUndeclared.Reason,
+	case base.ErrPrecondition.Reason, base.ErrInvalid.Reason, base.ErrTooLarge.Reason,
 		base.ErrWrongKind.Reason, base.ErrOutOfRange.Reason, base.ErrConflict.Reason, base.ErrNotFound.Reason,
-		base.ErrUnsupported.Reason, base.ErrIncarnation.Reason, base.ErrSessionForgot.Reason, base.ErrFenced.Reason, base.ErrPosition.Reason,
-		base.ErrQuota.Reason:
+		base.ErrUnsupported.Reason, base.ErrSessionForgot.Reason, base.ErrFenced.Reason, base.ErrPosition.Reason:
 		return true
 	}
 	return false

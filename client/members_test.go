@@ -32,7 +32,7 @@ func TestIdleClientOutlivesItsEndpoints(t *testing.T) {
 			t.Nodes, t.Shards[0].Replicas, t.Shards[0].Id = t.Nodes[lo:hi], t.Shards[0].Replicas[lo:hi], shard
 		}
 	}
-	f.change(false, func() { f.edit = keep(1, 0, 2) })
+	f.Change(false, func() { f.Edit = keep(1, 0, 2) })
 	c := f.client(func(o *options) { o.memberCheck = 5 * time.Millisecond })
 	v := f.value(c)
 	putOrStop(t, v)
@@ -41,15 +41,15 @@ func TestIdleClientOutlivesItsEndpoints(t *testing.T) {
 	if err := errors.Join(err, sessionErr); err != nil {
 		t.Fatal(err)
 	}
-	f.change(true, func() { f.edit, f.leader, f.knows = keep(2, 2, 3), 2, map[int]uint64{0: 1} })
+	f.Change(true, func() { f.Edit, f.Leader, f.Knows = keep(2, 2, 3), 2, map[int]uint64{0: 1} })
 	waitLonger(t, time.Minute, func() bool {
 		lanes := s.allLanes()
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		return first.conn.GetState() == connectivity.Shutdown && c.mu.nodes[fakeAddress(1)] == nil && c.mu.leaders[1] == "" && len(lanes) == 0
 	})
-	f.nodes[0].server.Stop()
-	f.nodes[1].server.Stop()
+	f.nodes[0].Server.Stop()
+	f.nodes[1].Server.Stop()
 	putOrStop(t, f.value(c))
 }
 
@@ -75,8 +75,8 @@ func TestSessionIsRenewedPastAnEndpointThatHangs(t *testing.T) {
 // B79: the name does not resolve for a while, and then to another address.
 func TestNodesReturnUnderTheSameName(t *testing.T) {
 	f := newFake(t, 2)
-	f.change(false, func() {
-		f.edit = func(t *keelstatepb.Topology) { t.Nodes[1].GrpcAddress = fakeAddress(0) }
+	f.Change(false, func() {
+		f.Edit = func(t *keelstatepb.Topology) { t.Nodes[1].GrpcAddress = fakeAddress(0) }
 	})
 	var target atomic.Pointer[fakeNode]
 	var back sync.Once
@@ -90,10 +90,10 @@ func TestNodesReturnUnderTheSameName(t *testing.T) {
 	})))
 	putOrStop(t, v)
 	target.Store(nil)
-	f.nodes[0].server.Stop()
-	f.change(false, func() { f.leader = 1 })
+	f.nodes[0].Server.Stop()
+	f.Change(false, func() { f.Leader = 1 })
 	putOrStop(t, v)
-	if applied, _ := f.seen(); len(applied) != 2 {
+	if applied, _ := f.Seen(); len(applied) != 2 {
 		t.Fatalf("applied %v, want two writes", applied)
 	}
 }

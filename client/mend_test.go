@@ -23,7 +23,7 @@ func TestScanEndsAfterItsLastPage(t *testing.T) {
 	f := newFake(t, 1)
 	v := f.value(f.client())
 	var streams atomic.Int32
-	f.scan = func(_ int, q *keelstatepb.ScanRequest, s grpc.ServerStreamingServer[keelstatepb.ScanPage]) error {
+	f.Scan = func(_ int, q *keelstatepb.ScanRequest, s grpc.ServerStreamingServer[keelstatepb.ScanPage]) error {
 		from := 0
 		if streams.Add(1) > 1 {
 			from = int(q.GetCursor()[0]) // panics for a scan from the start
@@ -59,7 +59,7 @@ func TestScanEndsAfterItsLastPage(t *testing.T) {
 // The status of a stream says nothing of the requests that were sent on it: a
 // write may have been applied although the stream ends as not applied (KC1, KC3).
 func TestStreamStatusLeavesOutcomeUnknown(t *testing.T) {
-	lost := deed{apply: true, cut: true, status: base.ErrShuttingDown}
+	lost := deed{Apply: true, Cut: true, Status: base.ErrShuttingDown}
 	f := newFake(t, 1)
 	c := f.client()
 	v := f.value(c)
@@ -70,17 +70,17 @@ func TestStreamStatusLeavesOutcomeUnknown(t *testing.T) {
 			t.Fatalf("%s: %v, want an unknown outcome", what, err)
 		}
 	}
-	f.setScript(once(lost))
+	f.SetScript(once(lost))
 	_, err := c.Batch().Add(v.SetOp("a", "x")).WithoutSession().Commit(testContext(t))
 	check("without a session", err)
 	wantApplied(t, f, "x")
 
 	var n atomic.Int32
-	f.setScript(func(int, *keelstatepb.WriteRequest) deed {
+	f.SetScript(func(int, *keelstatepb.WriteRequest) deed {
 		if n.Add(1) == 1 {
 			return lost
 		}
-		return deed{refuse: base.ErrSessionEnded}
+		return deed{Refuse: base.ErrSessionEnded}
 	})
 	_, err = v.Set(testContext(t), "a", "y")
 	check("in a session that then ends", err)
@@ -111,11 +111,11 @@ func TestRedirectsAndLanesGoWithoutBudget(t *testing.T) {
 		t.Fatal(err)
 	}
 	start := time.Now()
-	f.setScript(once(deed{refuse: base.ErrNotReady}))
+	f.SetScript(once(deed{Refuse: base.ErrNotReady}))
 	if _, err := v.Set(testContext(t), "a", "y"); err != nil {
 		t.Fatal(err)
 	}
-	f.change(true, func() { f.leader = 1 })
+	f.Change(true, func() { f.Leader = 1 })
 	if _, _, err := v.Get(testContext(t), "a"); err != nil {
 		t.Fatal(err)
 	}
@@ -127,12 +127,12 @@ func TestRedirectsAndLanesGoWithoutBudget(t *testing.T) {
 // Open writes go to a new leader as soon as the topology names it, whether they
 // wait for another attempt or for a node that has fallen silent.
 func TestNewLeaderWakesLanes(t *testing.T) {
-	for name, atFirst := range map[string]deed{"paused": {refuse: base.ErrNotReady}, "in flight": {hang: true}} {
+	for name, atFirst := range map[string]deed{"paused": {Refuse: base.ErrNotReady}, "in flight": {}} {
 		t.Run(name, func(t *testing.T) {
 			f := newFake(t, 2)
 			c := f.client(WithBackoff(time.Hour, time.Hour), WithAttemptTimeout(time.Hour))
 			v := f.value(c)
-			f.setScript(func(node int, _ *keelstatepb.WriteRequest) deed {
+			f.SetScript(func(node int, _ *keelstatepb.WriteRequest) deed {
 				if node == 0 {
 					return atFirst
 				}
@@ -144,13 +144,13 @@ func TestNewLeaderWakesLanes(t *testing.T) {
 			}
 			l := p.parts[0].lane
 			waitFor(t, func() bool {
-				_, n := f.seen()
+				_, n := f.Seen()
 				l.mu.Lock()
 				defer l.mu.Unlock()
 				return n == 1 && l.resuming == (name == "paused")
 			})
 			start := time.Now()
-			f.change(false, func() { f.leader = 1 })
+			f.Change(false, func() { f.Leader = 1 })
 			if _, err := p.Wait(testContext(t)); err != nil {
 				t.Fatal(err)
 			}
@@ -195,7 +195,7 @@ func TestSilentScan(t *testing.T) {
 	}
 	var streams atomic.Int32
 	silent := false // from the start
-	f.scan = func(_ int, q *keelstatepb.ScanRequest, s grpc.ServerStreamingServer[keelstatepb.ScanPage]) error {
+	f.Scan = func(_ int, q *keelstatepb.ScanRequest, s grpc.ServerStreamingServer[keelstatepb.ScanPage]) error {
 		first := streams.Add(1) == 1
 		if !silent {
 			p := &keelstatepb.ScanPage{Items: []*keelstatepb.ScanItem{{Key: key, Entry: &keelstatepb.MapEntry{Value: key}}}}
@@ -262,18 +262,18 @@ func TestEveryAnswerTellsItsBarrier(t *testing.T) {
 		return err
 	}
 	passed := func(n uint64) {
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		f.barrier = n
+		f.Lock()
+		defer f.Unlock()
+		f.Barrier = n
 	}
 	next := func() uint64 {
 		t.Helper()
 		if err := bare("x"); err != nil {
 			t.Fatal(err)
 		}
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		return f.writes[len(f.writes)-1].GetBarrierSeen()
+		f.Lock()
+		defer f.Unlock()
+		return f.Writes[len(f.Writes)-1].GetBarrierSeen()
 	}
 	passed(3)
 	if got := next(); got != 0 {
@@ -283,7 +283,7 @@ func TestEveryAnswerTellsItsBarrier(t *testing.T) {
 	if got := next(); got != 3 {
 		t.Errorf("after a write without a session: barrier %d, want 3", got)
 	}
-	f.scan = func(_ int, _ *keelstatepb.ScanRequest, s grpc.ServerStreamingServer[keelstatepb.ScanPage]) error {
+	f.Scan = func(_ int, _ *keelstatepb.ScanRequest, s grpc.ServerStreamingServer[keelstatepb.ScanPage]) error {
 		return s.Send(&keelstatepb.ScanPage{Token: &keelstatepb.Token{Shard: 1, Barrier: 7}})
 	}
 	for _, err := range v.Scan(testContext(t), ScanOptions{}) {
@@ -295,7 +295,7 @@ func TestEveryAnswerTellsItsBarrier(t *testing.T) {
 		t.Errorf("after a scan: barrier %d, want 7", got)
 	}
 	passed(9)
-	f.setScript(once(deed{refuse: base.ErrPrecondition}))
+	f.SetScript(once(deed{Refuse: base.ErrPrecondition}))
 	if err := bare("y"); !errors.Is(err, ErrPrecondition) {
 		t.Fatal(err)
 	}

@@ -20,7 +20,7 @@ import (
 func TestB77OversizedReadIsRefusedByItself(t *testing.T) {
 	f := newFake(t, 1)
 	reads := 0
-	f.read = func(q *keelstatepb.ReadRequest) ([]*keelstatepb.Answer, error) {
+	f.Read = func(q *keelstatepb.ReadRequest) ([]*keelstatepb.Answer, error) {
 		reads++
 		return []*keelstatepb.Answer{{}}, nil
 	}
@@ -72,14 +72,14 @@ func TestB77ReadsSurviveABrokenStream(t *testing.T) {
 			f := newFake(t, 1)
 			v := f.value(f.client())
 			n := 0
-			f.mu.Lock()
-			f.read = func(*keelstatepb.ReadRequest) ([]*keelstatepb.Answer, error) {
+			f.Lock()
+			f.Read = func(*keelstatepb.ReadRequest) ([]*keelstatepb.Answer, error) {
 				if n++; n <= times && n <= 20 {
 					return nil, broken
 				}
 				return []*keelstatepb.Answer{{}}, nil
 			}
-			f.mu.Unlock()
+			f.Unlock()
 			_, _, err := v.Get(testContext(t), "a")
 			retryable := readAgain(fromStatus(broken))
 			if (err != nil) != (times > 1 && !retryable) {
@@ -95,7 +95,7 @@ func TestB77ReadBatchIsSplit(t *testing.T) {
 	const n, huge = 2500, 7
 	f := newFake(t, 1)
 	most, requests := 0, 0
-	f.read = func(q *keelstatepb.ReadRequest) ([]*keelstatepb.Answer, error) {
+	f.Read = func(q *keelstatepb.ReadRequest) ([]*keelstatepb.Answer, error) {
 		most = max(most, len(q.Queries))
 		requests++
 		var out []*keelstatepb.Answer
@@ -145,7 +145,7 @@ func TestB77ReadBatchIsSplit(t *testing.T) {
 func TestReadBatchThatIsNotAskedFailsEveryQuery(t *testing.T) {
 	f := newFake(t, 1)
 	asked := 0
-	f.read = func(q *keelstatepb.ReadRequest) ([]*keelstatepb.Answer, error) {
+	f.Read = func(q *keelstatepb.ReadRequest) ([]*keelstatepb.Answer, error) {
 		asked++
 		return nil, nil
 	}

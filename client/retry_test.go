@@ -27,7 +27,7 @@ func testContext(t *testing.T) context.Context {
 
 func wantApplied(t *testing.T, f *fake, want ...string) {
 	t.Helper()
-	if got, _ := f.seen(); !slices.Equal(got, want) {
+	if got, _ := f.Seen(); !slices.Equal(got, want) {
 		t.Fatalf("applied %q, want %q", got, want)
 	}
 }
@@ -43,58 +43,13 @@ func once(do deed) func(int, *keelstatepb.WriteRequest) deed {
 	}
 }
 
-// KC1: whatever happens to the first attempt, the write is applied once.
-func TestOneFaultIsRepaired(t *testing.T) {
-	refuse := func(err error) deed { return deed{refuse: err} }
-	for _, tc := range []struct {
-		name     string
-		first    deed
-		requests int
-	}{
-		{"none", normal, 1},
-		{"the reply is lost", deed{apply: true, cut: true}, 2},
-		{"the request is lost", deed{hang: true, cut: true}, 2},
-		{"the reply comes twice", deed{apply: true, reply: true, twice: true}, 1},
-		{"the stream breaks after the reply", deed{apply: true, reply: true, cut: true}, 1},
-		{"unknown", refuse(base.ErrOutcomeUnknown), 2},
-		{"internal", refuse(base.ErrInternal), 2},
-		{"overloaded", refuse(base.ErrOverloaded), 2},
-		{"order", refuse(base.ErrSessionOrder), 2},
-		{"stale sessions", refuse(base.ErrSessionStale), 2},
-		{"window", refuse(base.ErrSessionWindow), 2},
-		{"not ready", refuse(base.ErrNotReady), 2},
-		{"no quorum", refuse(base.ErrNoQuorum), 2},
-		{"no leader known", refuse(base.ErrNotLeader), 2},
-		{"shutting down", refuse(base.ErrShuttingDown), 2},
-		{"damaged", refuse(base.ErrDamaged), 2},
-		{"disk", refuse(base.ErrDiskFailed), 2},
-		{"wrong range", refuse(base.ErrWrongRange), 2},
-	} {
-		t.Run(tc.name, func(t *testing.T) {
-			f := newFake(t, 1)
-			v := f.value(f.client())
-			if tc.first.hang { // lost with the stream
-				tc.first = deed{refuse: base.ErrOutcomeUnknown, cut: true}
-			}
-			f.setScript(once(tc.first))
-			if _, err := v.Set(testContext(t), "a", "x"); err != nil {
-				t.Fatal(err)
-			}
-			wantApplied(t, f, "x")
-			if _, n := f.seen(); n != tc.requests {
-				t.Fatalf("%d requests, want %d", n, tc.requests)
-			}
-		})
-	}
-}
-
 // Refusals by content end the call at once and say what is at fault.
 func TestFinalRefusals(t *testing.T) {
 	for _, s := range []*base.Sentinel{base.ErrPrecondition, base.ErrInvalid, base.ErrTooLarge, base.ErrUndeclared,
 		base.ErrWrongKind, base.ErrOutOfRange, base.ErrConflict, base.ErrUnsupported, base.ErrIncarnation} {
 		f := newFake(t, 1)
 		v := f.value(f.client())
-		f.setScript(once(deed{refuse: &base.Error{Cause: s, Field: "mutations[0].value", Hint: "do it better", Ordinal: 0}}))
+		f.SetScript(once(deed{Refuse: &base.Error{Cause: s, Field: "mutations[0].value", Hint: "do it better", Ordinal: 0}}))
 		_, err := v.Set(testContext(t), "a", "x")
 		var e *Error
 		if !errors.Is(err, s) || !errors.As(err, &e) {
@@ -118,60 +73,17 @@ func TestRedirect(t *testing.T) {
 	if err := c.Ready(testContext(t)); err != nil { // it knows the old leader
 		t.Fatal(err)
 	}
-	f.change(true, func() { f.leader = 2 })
+	f.Change(true, func() { f.Leader = 2 })
 	if _, err := v.Set(testContext(t), "a", "x"); err != nil { // an hour's pause would end it
 		t.Fatal(err)
 	}
 	wantApplied(t, f, "x")
-	if !slices.Equal(f.reached, []int{0, 2}) {
-		t.Fatalf("the request reached %v, want the old leader and then the one it named", f.reached)
+	if !slices.Equal(f.Reached, []int{0, 2}) {
+		t.Fatalf("the request reached %v, want the old leader and then the one it named", f.Reached)
 	}
 	if got, found, err := v.Get(testContext(t), "a"); err != nil || !found || got != "x" {
 		t.Fatal(got, found, err)
 	}
-}
-
-func TestStaleEpoch(t *testing.T) {
-	f := newFake(t, 2)
-	v := f.value(f.client())
-	if _, err := v.Set(testContext(t), "a", "x"); err != nil {
-		t.Fatal(err)
-	}
-	f.change(true, func() { f.epoch = 9 }) // the watch does not tell
-	if _, err := v.Set(testContext(t), "a", "y"); err != nil {
-		t.Fatal(err)
-	}
-	wantApplied(t, f, "x", "y")
-}
-
-func TestOverloadWaitsAsTold(t *testing.T) {
-	f := newFake(t, 1)
-	v := f.value(f.client())
-	f.setScript(once(deed{refuse: &base.Error{Cause: base.ErrOverloaded, RetryAfter: 150 * time.Millisecond, Ordinal: -1}}))
-	start := time.Now()
-	if _, err := v.Set(testContext(t), "a", "x"); err != nil {
-		t.Fatal(err)
-	}
-	if d := time.Since(start); d < 150*time.Millisecond {
-		t.Fatalf("sent again after %v, asked to wait 150ms", d)
-	}
-}
-
-// A node that takes requests and never answers costs the attempt timeout.
-func TestSilentNode(t *testing.T) {
-	f := newFake(t, 2)
-	v := f.value(f.client(WithAttemptTimeout(100 * time.Millisecond)))
-	f.setScript(func(node int, _ *keelstatepb.WriteRequest) deed {
-		if node == 0 {
-			f.change(true, func() { f.leader = 1 })
-			return deed{hang: true}
-		}
-		return normal
-	})
-	if _, err := v.Set(testContext(t), "a", "x"); err != nil {
-		t.Fatal(err)
-	}
-	wantApplied(t, f, "x")
 }
 
 // KC3: after a deadline the request stays open and is resolved behind it.
@@ -182,7 +94,7 @@ func TestDeadlineLeavesTheRequestOpen(t *testing.T) {
 		t.Fatal(err)
 	}
 	release := make(chan struct{})
-	f.setScript(once(deed{apply: true, cut: true, delay: release}))                  // applied late, and the reply is lost
+	f.SetScript(once(deed{Apply: true, Cut: true, Delay: release}))                  // applied late, and the reply is lost
 	short, cancel := context.WithTimeout(context.Background(), 500*time.Millisecond) // it must be sent by then
 	defer cancel()
 	_, err := v.Set(short, "a", "late")
@@ -199,9 +111,9 @@ func TestDeadlineLeavesTheRequestOpen(t *testing.T) {
 	if _, err := v.Set(testContext(t), "a", "last"); err != nil {
 		t.Fatal(err)
 	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if q := f.writes[len(f.writes)-1]; q.GetFloor() != q.GetSequence() {
+	f.Lock()
+	defer f.Unlock()
+	if q := f.Writes[len(f.Writes)-1]; q.GetFloor() != q.GetSequence() {
 		t.Fatalf("number %d has the floor %d: the late request is still open", q.GetSequence(), q.GetFloor())
 	}
 }
@@ -210,7 +122,7 @@ func TestDeadlineLeavesTheRequestOpen(t *testing.T) {
 func TestDeadlineTakesBackWhatWasNotSent(t *testing.T) {
 	f := newFake(t, 1)
 	v := f.value(f.client(WithBackoff(time.Minute, time.Minute)))
-	f.setScript(once(deed{refuse: base.ErrOverloaded}))
+	f.SetScript(once(deed{Refuse: base.ErrOverloaded}))
 	first := v.client.Batch().Add(v.SetOp("a", "x")).Start(testContext(t))
 	waitFor(t, func() bool { // the lane is broken and sleeps for long
 		l, _ := v.client.mu.session.lane(t.Context(), 0)
@@ -229,43 +141,6 @@ func TestDeadlineTakesBackWhatWasNotSent(t *testing.T) {
 	_ = first // ends with the client
 }
 
-// KC4 and the outcomes of what was open when the session ended.
-func TestSessionEnded(t *testing.T) {
-	f := newFake(t, 1)
-	v := f.value(f.client())
-	if _, err := v.Set(testContext(t), "a", "x"); err != nil {
-		t.Fatal(err)
-	}
-	// Applied, the reply lost, and then the session is gone.
-	f.setScript(func() func(int, *keelstatepb.WriteRequest) deed {
-		var n atomic.Int32
-		return func(int, *keelstatepb.WriteRequest) deed {
-			if n.Add(1) == 1 {
-				return deed{apply: true, cut: true}
-			}
-			f.mu.Lock()
-			f.sessions[1].ended = true
-			f.mu.Unlock()
-			return normal
-		}
-	}())
-	_, err := v.Set(testContext(t), "a", "maybe")
-	var e *Error
-	if !errors.Is(err, ErrSessionEnded) || !errors.As(err, &e) || e.Outcome != OutcomeUnknown {
-		t.Fatalf("got %v, want session ended with an unknown outcome", err)
-	}
-	f.setScript(nil)
-	if _, err := v.Set(testContext(t), "a", "next"); err != nil {
-		t.Fatal(err)
-	}
-	wantApplied(t, f, "x", "maybe", "next")
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if q := f.writes[len(f.writes)-1]; q.GetSession() != 2 || q.GetSequence() != 1 {
-		t.Fatalf("session %d number %d, want the first of the second", q.GetSession(), q.GetSequence())
-	}
-}
-
 // An idle session that ran out costs the next call nothing.
 func TestSessionRanOut(t *testing.T) {
 	f := newFake(t, 1)
@@ -273,9 +148,9 @@ func TestSessionRanOut(t *testing.T) {
 	if _, err := v.Set(testContext(t), "a", "x"); err != nil {
 		t.Fatal(err)
 	}
-	f.mu.Lock()
-	f.sessions[1].ended = true
-	f.mu.Unlock()
+	f.Lock()
+	f.Sessions[1].Ended = true
+	f.Unlock()
 	if _, err := v.Set(testContext(t), "a", "y"); err != nil {
 		t.Fatal(err)
 	}
@@ -291,9 +166,9 @@ func TestOneSessionIsNeverReplaced(t *testing.T) {
 		if _, err := v.Set(testContext(t), "a", "x"); err != nil {
 			t.Fatal(err)
 		}
-		f.mu.Lock()
-		f.sessions[1].ended = true
-		f.mu.Unlock()
+		f.Lock()
+		f.Sessions[1].Ended = true
+		f.Unlock()
 		if lease < time.Second {
 			waitFor(t, func() bool {
 				c.mu.Lock()
@@ -312,8 +187,8 @@ func TestOneSessionIsNeverReplaced(t *testing.T) {
 			t.Errorf("%s: participating: %v", name, err)
 		}
 		wantApplied(t, f, "x")
-		if f.lastID != 1 {
-			t.Errorf("%s: %d sessions were opened", name, f.lastID)
+		if len(f.Sessions) != 1 {
+			t.Errorf("%s: %d sessions were opened", name, len(f.Sessions))
 		}
 	}
 }
@@ -325,9 +200,9 @@ func TestKeepAliveNoticesTheEnd(t *testing.T) {
 	if _, err := v.Set(testContext(t), "a", "x"); err != nil {
 		t.Fatal(err)
 	}
-	f.mu.Lock()
-	f.sessions[1].ended = true
-	f.mu.Unlock()
+	f.Lock()
+	f.Sessions[1].Ended = true
+	f.Unlock()
 	waitFor(t, func() bool {
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -343,17 +218,17 @@ func TestSessionless(t *testing.T) {
 		_, err := v.client.Batch().Add(v.SetOp("a", x)).WithoutSession().Commit(testContext(t))
 		return err
 	}
-	f.setScript(once(deed{refuse: base.ErrOverloaded}))
+	f.SetScript(once(deed{Refuse: base.ErrOverloaded}))
 	if err := set("x"); err != nil {
 		t.Fatal(err)
 	}
-	f.setScript(once(deed{apply: true, cut: true}))
+	f.SetScript(once(deed{Apply: true, Cut: true}))
 	var e *Error
 	if err := set("y"); !errors.As(err, &e) || e.Outcome != OutcomeUnknown {
 		t.Fatalf("got %v, want an unknown outcome", err)
 	}
 	wantApplied(t, f, "x", "y")
-	if _, n := f.seen(); n != 3 {
+	if _, n := f.Seen(); n != 3 {
 		t.Fatalf("%d requests, want 3", n)
 	}
 }
@@ -368,7 +243,7 @@ func TestRandomFaults(t *testing.T) {
 		v := f.value(c)
 		faults := rapid.SliceOfN(rapid.IntRange(0, 9), 0, 30).Draw(rt, "faults")
 		var next atomic.Int32
-		f.setScript(func(node int, _ *keelstatepb.WriteRequest) deed {
+		f.SetScript(func(node int, _ *keelstatepb.WriteRequest) deed {
 			i := int(next.Add(1)) - 1
 			if i >= len(faults) {
 				return normal
@@ -387,7 +262,7 @@ func TestRandomFaults(t *testing.T) {
 			}
 			acked[fmt.Sprintf("%03d", i)] = true
 		}
-		applied, _ := f.seen()
+		applied, _ := f.Seen()
 		if !slices.IsSorted(applied) || len(slices.Compact(slices.Clone(applied))) != len(applied) {
 			rt.Fatalf("applied %q: out of order or twice", applied)
 		}
@@ -400,23 +275,23 @@ func TestRandomFaults(t *testing.T) {
 func randomDeed(f *fake, n int) deed {
 	switch n {
 	case 0:
-		return deed{apply: true, cut: true}
+		return deed{Apply: true, Cut: true}
 	case 1:
-		return deed{refuse: base.ErrOutcomeUnknown, cut: true}
+		return deed{Refuse: base.ErrOutcomeUnknown, Cut: true}
 	case 2:
-		return deed{refuse: base.ErrOverloaded}
+		return deed{Refuse: base.ErrOverloaded}
 	case 3:
-		return deed{refuse: base.ErrOutcomeUnknown}
+		return deed{Refuse: base.ErrOutcomeUnknown}
 	case 4:
-		f.change(true, func() { f.leader = (f.leader + 1) % len(f.nodes) })
+		f.Change(true, func() { f.Leader = (f.Leader + 1) % len(f.nodes) })
 		return normal
 	case 5:
-		f.change(false, func() { f.epoch++ })
+		f.Change(false, func() { f.Epoch++ })
 		return normal
 	case 6:
-		return deed{apply: true, reply: true, twice: true}
+		return deed{Apply: true, Reply: true, Twice: true}
 	case 7:
-		return deed{hang: true}
+		return deed{}
 	default:
 		return normal
 	}
@@ -433,7 +308,7 @@ func TestScanResumes(t *testing.T) {
 		}
 		return out
 	}
-	f.scan = func(_ int, q *keelstatepb.ScanRequest, s grpc.ServerStreamingServer[keelstatepb.ScanPage]) error {
+	f.Scan = func(_ int, q *keelstatepb.ScanRequest, s grpc.ServerStreamingServer[keelstatepb.ScanPage]) error {
 		from := 0
 		if len(q.GetCursor()) > 0 {
 			from = int(q.GetCursor()[0])
@@ -466,10 +341,10 @@ func TestScanResumes(t *testing.T) {
 // A scan that is resumed stays in its incarnation: a rollback ends it.
 func TestScanEndsWithItsIncarnation(t *testing.T) {
 	f := newFake(t, 1)
-	f.incarnation = 3
+	f.Incarnation = 3
 	v := f.value(f.client())
 	var asked []uint64
-	f.scan = func(_ int, q *keelstatepb.ScanRequest, s grpc.ServerStreamingServer[keelstatepb.ScanPage]) error {
+	f.Scan = func(_ int, q *keelstatepb.ScanRequest, s grpc.ServerStreamingServer[keelstatepb.ScanPage]) error {
 		asked = append(asked, q.GetIncarnation())
 		if len(asked) > 1 {
 			return apierr.ToStatus(&base.Error{Cause: base.ErrIncarnation, Ordinal: -1, Hint: "rolled back to checkpoint 7"}).Err()
@@ -478,7 +353,7 @@ func TestScanEndsWithItsIncarnation(t *testing.T) {
 		if err := s.Send(&keelstatepb.ScanPage{Items: []*keelstatepb.ScanItem{{Key: key, Entry: &keelstatepb.MapEntry{Value: key}}}, Cursor: []byte{1}}); err != nil {
 			return err
 		}
-		f.change(false, func() { f.incarnation = 4 })
+		f.Change(false, func() { f.Incarnation = 4 })
 		waitFor(t, func() bool { return v.client.topo.Load().incarnation == 4 })
 		return status.Error(codes.Unavailable, "cut by the test")
 	}
