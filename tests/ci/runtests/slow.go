@@ -19,6 +19,7 @@ var slowTests = []string{
 	"TestCrashAtEveryFailpoint", "TestCrashOfAllNodesBetweenFreezeAndAbsorb", "TestKillInASplitOrMergeThenExport",
 	// These take long, and make test has shorter tests of the same features.
 	"TestCrashMixed", "TestCrashWhileRescaling", "TestCrashFlightsAfterGrowingAndLosingTwoDisks", "TestCrashLostDirectories",
+	"TestKillOfALeaderBehindOneForwardedPort",
 }
 
 func exactly(tests []string) string { return "^(" + strings.Join(tests, "|") + ")$" }
