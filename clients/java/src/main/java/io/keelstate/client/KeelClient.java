@@ -11,6 +11,7 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import javax.annotation.Nullable;
 
 /**
  * A client of one cluster. It is thread-safe, has daemon threads only, and connects at its first call.
@@ -107,6 +108,8 @@ public final class KeelClient implements AutoCloseable {
         private long timeoutMillis = 30_000;
         private long maxPendingBytes = 64 << 20;
         private boolean waitsForQuotas;
+        @Nullable
+        private MetricsListener metrics;
 
         private Builder() {
         }
@@ -158,13 +161,19 @@ public final class KeelClient implements AutoCloseable {
             return this;
         }
 
+        /** Reports each {@link ClientMetric} to a listener. By default nothing is measured. */
+        public Builder metrics(MetricsListener listener) {
+            metrics = Limits.present("metrics", listener);
+            return this;
+        }
+
         /** Reads the certificates, but does not connect. */
         public KeelClient build() {
             if (endpoints.isEmpty()) {
                 throw Limits.invalid("endpoints", "there are none; give the host:port of at least one node");
             }
             return new KeelClient(new Settings(endpoints, tls, leaseMillis, timeoutMillis, maxPendingBytes,
-                    waitsForQuotas));
+                    waitsForQuotas, metrics));
         }
 
         private static long millis(String field, Duration value, Duration least, Duration most) {

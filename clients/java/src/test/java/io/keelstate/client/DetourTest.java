@@ -72,10 +72,13 @@ class DetourTest {
 
     @Test
     void anotherClusterAtTheAdvertisedAddressIsPassedBy() {
+        Sums sums = new Sums();
         try (LocalCluster cluster = LocalCluster.startBehind(LocalCluster.shared().endpoints().get(0), 1);
-                KeelClient client = Support.connect(cluster)) {
+                KeelClient client = Support.builder(cluster.endpoints()).metrics(sums).build()) {
             writeAndRead(client);
+            assertEquals(1, sums.of("detours"));
         }
+        Support.await("the closed client's detour to end", () -> sums.of("detours") == 0);
     }
 
     @Test

@@ -2,6 +2,7 @@ package io.keelstate.client.internal;
 
 import io.grpc.MethodDescriptor;
 import io.keelstate.client.Outcome;
+import io.keelstate.client.internal.Metrics.Operation;
 import java.util.Comparator;
 import java.util.HashMap;
 import java.util.LinkedHashMap;
@@ -20,12 +21,14 @@ final class Calls {
 
     private final Loop loop;
     private final Connections connections;
+    private final Metrics metrics;
     private final Ways ways;
     private final Map<Way, Long> failedAt = new HashMap<>();
     /** What the ways have done since the last answer to a call. */
     private final Map<Way, Failure> troubles = new LinkedHashMap<>();
 
-    Calls(Loop loop, Connections connections, Ways ways) {
+    Calls(Loop loop, Connections connections, Ways ways, Metrics metrics) {
+        this.metrics = metrics;
         this.loop = loop;
         this.connections = connections;
         this.ways = ways;
@@ -188,6 +191,7 @@ final class Calls {
             note(tried, way, failure);
             note(troubles, way, failure);
             if (begun < order.size()) {
+                retrying(failure);
                 attempt();
             } else if (open == 0) {
                 endRound(failure);
@@ -204,7 +208,15 @@ final class Calls {
                 return;
             }
             long pause = Math.min(Math.max(Pacer.backoff(rounds++), last.retryAfter()), deadline - Loop.now());
+            retrying(last);
+            metrics.paused(last, pause);
             loop.after(pause, this::round);
+        }
+
+        private void retrying(Failure failure) {
+            if (Loop.now() < deadline) {
+                metrics.retried(Operation.CONTROL, failure);
+            }
         }
 
         private void fail(Failure failure) {

@@ -3,6 +3,7 @@ package io.keelstate.client.internal;
 import io.grpc.MethodDescriptor;
 import io.keelstate.client.ClusterInfo;
 import io.keelstate.client.Outcome;
+import io.keelstate.client.internal.Metrics.Operation;
 import java.util.HashSet;
 import java.util.List;
 import java.util.OptionalInt;
@@ -51,8 +52,8 @@ public final class Engine {
 
     public CompletableFuture<ClusterInfo> cluster() {
         long deadline = deadline();
-        return other(future -> network.calls.call(ClusterGrpc.getGetTopologyMethod(), GetTopologyRequest.getDefaultInstance(), deadline,
-                network.router::learn, (topology, failure) -> {
+        return other(Operation.CONTROL, future -> network.calls.call(ClusterGrpc.getGetTopologyMethod(),
+                GetTopologyRequest.getDefaultInstance(), deadline, network.router::learn, (topology, failure) -> {
                     ShardMap map = network.router.map();
                     if (failure == null) {
                         future.complete(new ClusterInfo(map.cluster, map.incarnation, map.keyGroups()));
@@ -79,6 +80,7 @@ public final class Engine {
 
     public CompletableFuture<Void> write(List<Op> ops, List<Check> checks, boolean atomic) {
         WriteCall call = new WriteCall(ops, checks, atomic, writes.era(), deadline());
+        network.metrics.follow(Operation.WRITE, call.future);
         room.take(call.bytes);
         boolean empty = ops.isEmpty() && checks.isEmpty();
         boolean taken = submit(call.future, empty ? () -> call.future.complete(null) : () -> writes.write(call));
@@ -101,6 +103,7 @@ public final class Engine {
     /** With own, the answer may lack the writes of other clients. */
     public CompletableFuture<Answer> read(Query query, int hash, boolean own) {
         Read read = new Read(query, hash, own, writes.era(), deadline());
+        network.metrics.follow(Operation.READ, read.future);
         submit(read.future, () -> reads.read(read));
         return read.future;
     }
@@ -109,7 +112,7 @@ public final class Engine {
     public CompletableFuture<List<ScanItem>> scan(ScanRequest request, OptionalInt hash) {
         Era era = writes.era();
         long deadline = deadline();
-        return other(future -> new Scan(network, request, hash, era, deadline, future).start());
+        return other(Operation.SCAN, future -> new Scan(network, request, hash, era, deadline, future).start());
     }
 
     public CompletableFuture<Void> room() {
@@ -138,7 +141,7 @@ public final class Engine {
 
     private <Q, A> CompletableFuture<A> call(MethodDescriptor<Q, A> method, Q request, ToLongFunction<A> revision) {
         long deadline = deadline();
-        return other(future -> network.call(method, request, deadline, (answer, failure) -> {
+        return other(Operation.CONTROL, future -> network.call(method, request, deadline, (answer, failure) -> {
             if (failure == null) {
                 network.router.sawRevision(revision.applyAsLong(answer));
                 future.complete(answer);
@@ -148,8 +151,9 @@ public final class Engine {
         }));
     }
 
-    private <T> CompletableFuture<T> other(Consumer<CompletableFuture<T>> start) {
+    private <T> CompletableFuture<T> other(Operation operation, Consumer<CompletableFuture<T>> start) {
         CompletableFuture<T> future = new CompletableFuture<>();
+        network.metrics.follow(operation, future);
         submit(future, () -> {
             others.add(future);
             start.accept(future);

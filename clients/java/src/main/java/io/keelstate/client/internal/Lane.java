@@ -1,6 +1,7 @@
 package io.keelstate.client.internal;
 
 import io.keelstate.client.Outcome;
+import io.keelstate.client.internal.Metrics.Operation;
 import io.keelstate.client.internal.Router.Route;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
@@ -53,7 +54,7 @@ final class Lane {
         this.session = session;
         this.network = network;
         this.shard = shard;
-        pacer = new Pacer(network);
+        pacer = new Pacer(network, Operation.WRITE);
     }
 
     /** Takes a part whose number is not below any other here. {@link #advance} sends it. */

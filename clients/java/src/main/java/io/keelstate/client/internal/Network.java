@@ -28,6 +28,7 @@ final class Network {
 
     final Loop loop = new Loop();
     final Connections connections;
+    final Metrics metrics;
     final Ways ways;
     final Calls calls;
     final Router router;
@@ -38,8 +39,9 @@ final class Network {
 
     Network(Settings settings, Runnable mapChanged) {
         connections = new Connections(loop, settings.tls() == null ? null : new Certificates(settings.tls()));
-        ways = new Ways(loop, connections, settings.endpoints());
-        calls = new Calls(loop, connections, ways);
+        metrics = new Metrics(settings.metrics());
+        ways = new Ways(loop, connections, settings.endpoints(), metrics);
+        calls = new Calls(loop, connections, ways, metrics);
         router = new Router(loop, connections, calls, ways, settings.timeoutMillis(), mapChanged);
     }
 

@@ -1,9 +1,11 @@
 package io.keelstate.client.internal;
 
+import io.keelstate.client.internal.Metrics.Operation;
 import io.keelstate.client.internal.Router.Route;
 import java.util.HashSet;
 import java.util.Set;
 import java.util.concurrent.ThreadLocalRandom;
+import javax.annotation.Nullable;
 
 /** Follows the failed attempts at one shard since its last answer: it corrects the route and times the retries. */
 final class Pacer {
@@ -15,12 +17,19 @@ final class Pacer {
 
     private final Router router;
     private final Ways ways;
+    private final Metrics metrics;
+    private final Operation operation;
     private final Set<String> strangers = new HashSet<>();
     private int retries;
     private long pause;
+    /** The refusal for load or a quota since the last pause. */
+    @Nullable
+    private Failure overload;
     private Failure why;
 
-    Pacer(Network network) {
+    Pacer(Network network, Operation operation) {
+        this.operation = operation;
+        metrics = network.metrics;
         router = network.router;
         ways = network.ways;
     }
@@ -74,12 +83,14 @@ final class Pacer {
     }
 
     void failed(Route route, Failure failure) {
+        metrics.retried(operation, failure);
         ways.failed(route.way(), failure);
         why = ways.explained(route.node(), failure).orBetter(why);
         long wait = Math.max(backoff(retries), failure.retryAfter());
         switch (failure.reason()) {
             case "session_order" -> wait = retries == 0 ? 0 : wait; // the predecessor's refusal decides
-            case "overloaded", "session_window", "session_stale" -> { }
+            case "overloaded" -> overload = failure;
+            case "session_window", "session_stale" -> { }
             case "not_leader" -> wait = router.misrouted(route, failure.leaderHint()) && retries == 0 ? 0 : wait;
             default -> {
                 router.misrouted(route, failure.leaderHint());
@@ -95,6 +106,10 @@ final class Pacer {
     /** Counts a retry, and returns the pause that the failures since the last one call for. */
     long nextPause() {
         long result = pause;
+        if (overload != null) {
+            metrics.paused(overload, pause);
+            overload = null;
+        }
         pause = 0;
         retries++;
         return result;

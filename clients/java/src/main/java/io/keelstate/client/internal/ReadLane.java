@@ -1,5 +1,6 @@
 package io.keelstate.client.internal;
 
+import io.keelstate.client.internal.Metrics.Operation;
 import io.keelstate.client.internal.Router.Route;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
@@ -38,7 +39,7 @@ final class ReadLane {
     ReadLane(Network network, Shard shard) {
         this.network = network;
         this.shard = shard;
-        pacer = new Pacer(network);
+        pacer = new Pacer(network, Operation.READ);
     }
 
     void add(Read read) {

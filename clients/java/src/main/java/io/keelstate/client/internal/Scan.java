@@ -3,6 +3,7 @@ package io.keelstate.client.internal;
 import io.grpc.CallOptions;
 import io.grpc.ClientCall;
 import io.keelstate.client.Outcome;
+import io.keelstate.client.internal.Metrics.Operation;
 import io.keelstate.client.internal.Router.Route;
 import java.util.ArrayList;
 import java.util.List;
@@ -35,7 +36,7 @@ final class Scan {
         this.era = era;
         this.deadline = deadline;
         this.future = future;
-        pacer = new Pacer(network);
+        pacer = new Pacer(network, Operation.SCAN);
     }
 
     void start() {

@@ -131,7 +131,9 @@ final class Session {
         }
         long started = Loop.now();
         KeepAliveSessionRequest request = KeepAliveSessionRequest.newBuilder().setId(id).build();
-        network.calls.call(ClusterGrpc.getKeepAliveSessionMethod(), request, started + Math.max(lease / 3, 1000), (answer, failure) -> {
+        long until = started + Math.max(lease / 3, 1000);
+        var method = ClusterGrpc.getKeepAliveSessionMethod();
+        network.calls.call(method, request, until, network.metrics.follow((answer, failure) -> {
             if (failure != null && !ended) {
                 LOG.warn("Session {} was not renewed: {}: {}", id, failure.reason(), failure.text());
                 if (failure.is("session_ended")) {
@@ -139,6 +141,6 @@ final class Session {
                 }
             }
             network.loop.after(started + lease / 3 - Loop.now(), this::keepAlive);
-        });
+        }));
     }
 }

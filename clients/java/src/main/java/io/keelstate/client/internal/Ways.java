@@ -18,6 +18,7 @@ final class Ways {
 
     private final Loop loop;
     private final Connections connections;
+    private final Metrics metrics;
     private final List<Way> endpoints;
     private final Map<String, Member> members = new LinkedHashMap<>();
     private List<Way> all;
@@ -44,7 +45,8 @@ final class Ways {
         }
     }
 
-    Ways(Loop loop, Connections connections, List<String> endpoints) {
+    Ways(Loop loop, Connections connections, List<String> endpoints, Metrics metrics) {
+        this.metrics = metrics;
         this.loop = loop;
         this.connections = connections;
         this.endpoints = endpoints.stream().map(Way::direct).toList();
@@ -121,6 +123,7 @@ final class Ways {
 
     void close() {
         closed = true;
+        changed();
     }
 
     private void search(Member member) {
@@ -167,6 +170,7 @@ final class Ways {
         if (now == 0 && detours > 0 && !closed) {
             LOG.info("The last detour has ended; the client uses the nodes' advertised addresses again");
         }
+        metrics.detours(now - detours);
         detours = now;
     }
 }

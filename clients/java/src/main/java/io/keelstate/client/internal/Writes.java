@@ -97,8 +97,9 @@ final class Writes {
             return;
         }
         session.end(Failure.CLOSED);
+        // If it fails, the lease ends the session.
         network.calls.call(ClusterGrpc.getCloseSessionMethod(), CloseSessionRequest.newBuilder().setId(session.id).build(),
-                Loop.now() + CLOSE_MILLIS, (answer, failure) -> then.run()); // if it fails, the lease ends the session
+                Loop.now() + CLOSE_MILLIS, network.metrics.follow((answer, failure) -> then.run()));
     }
 
     private void dispatch() {
@@ -131,7 +132,7 @@ final class Writes {
         long deadline = Loop.now() + settings.timeoutMillis();
         OpenSessionRequest request = OpenSessionRequest.newBuilder().setLeaseMs(settings.leaseMillis()).build();
         // A session whose answer is lost runs out by its lease.
-        network.call(ClusterGrpc.getOpenSessionMethod(), request, deadline, (opened, failure) -> {
+        network.call(ClusterGrpc.getOpenSessionMethod(), request, deadline, network.metrics.follow((opened, failure) -> {
             if (failure != null) {
                 notOpened(failure);
                 return;
@@ -149,7 +150,7 @@ final class Writes {
                 mapChanged(network.router.map());
                 dispatch();
             });
-        });
+        }));
     }
 
     private void notOpened(Failure failure) {

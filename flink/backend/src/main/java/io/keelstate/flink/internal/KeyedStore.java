@@ -6,6 +6,7 @@ import io.keelstate.flink.internal.cache.StoreException;
 import io.keelstate.flink.internal.cache.WriteBuffer;
 import io.keelstate.flink.internal.cluster.Application;
 import io.keelstate.flink.internal.cluster.Branches;
+import io.keelstate.flink.internal.cluster.ClientMetrics;
 import io.keelstate.flink.internal.cluster.Connection;
 import io.keelstate.flink.internal.cluster.Labels;
 import io.keelstate.flink.internal.cluster.MarkFileSystem;
@@ -30,6 +31,7 @@ import java.util.concurrent.Executors;
 import java.util.concurrent.RunnableFuture;
 import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.TimeUnit;
+import javax.annotation.Nullable;
 import org.apache.flink.api.common.state.StateDescriptor;
 import org.apache.flink.api.common.state.StateTtlConfig;
 import org.apache.flink.api.common.typeutils.TypeSerializer;
@@ -84,7 +86,10 @@ public final class KeyedStore<K> implements AutoCloseable {
     private Tables tables;
     private TypeSerializer<K> keys;
 
+    @Nullable
     private ScheduledExecutorService ttlThread;
+    @Nullable
+    private ClientMetrics.Subscription clientMetrics;
 
     private KeyedStore(Settings settings, KeyedStateBackendParameters<K> task) {
         this.settings = settings;
@@ -163,6 +168,7 @@ public final class KeyedStore<K> implements AutoCloseable {
             branches = new Branches(connection.share(), application, placement, subtask.label());
             notices = new Notices(connection.share(), noticeBoard,
                     subtask.label() + (settings.takesResumePoints() ? "" : Labels.WITHOUT_POINTS));
+            clientMetrics = connection.metrics().subscribe(task.getJobID(), task.getMetricGroup());
         }
     }
 
@@ -263,6 +269,7 @@ public final class KeyedStore<K> implements AutoCloseable {
     @Override
     public synchronized void close() {
         IOUtils.closeQuietly(snapshots);
+        IOUtils.closeQuietly(clientMetrics);
         if (disk != null) { // first, because it would take the interruption of its thread for a failure of the disk
             disk.close();
         }

@@ -28,13 +28,14 @@ public final class Connection implements AutoCloseable {
     private record Key(Target target, @Nullable String keyspace) {}
 
     private static final class Shared {
+        private final ClientMetrics metrics = new ClientMetrics();
         private final KeelClient client;
         private int users;
         private long uses;
         private boolean ended;
 
-        Shared(KeelClient client) {
-            this.client = client;
+        Shared(Target target) {
+            client = outsideTheJob(() -> connect(target, metrics));
         }
     }
 
@@ -53,20 +54,19 @@ public final class Connection implements AutoCloseable {
     public static Connection to(Target target, String keyspace) {
         synchronized (CLIENTS) {
             Key key = new Key(target, keyspace);
-            return new Connection(key,
-                    CLIENTS.computeIfAbsent(key, k -> new Shared(outsideTheJob(() -> connect(target)))));
+            return new Connection(key, CLIENTS.computeIfAbsent(key, k -> new Shared(target)));
         }
     }
 
     /** A client of the caller's own, which ends when it is closed. Closing it waits for that. */
     public static Connection exclusive(Target target) {
-        return new Connection(new Key(target, null), new Shared(outsideTheJob(() -> connect(target))));
+        return new Connection(new Key(target, null), new Shared(target));
     }
 
-    private static KeelClient connect(Target target) {
+    private static KeelClient connect(Target target, ClientMetrics metrics) {
         try {
             KeelClient.Builder builder = KeelClient.builder().endpoints(target.endpoints()).timeout(target.timeout())
-                    .waitForQuotas();
+                    .waitForQuotas().metrics(metrics);
             target.tlsDir().map(Path::of).ifPresent(builder::tls);
             return builder.build();
         } catch (RuntimeException e) {
@@ -99,6 +99,10 @@ public final class Connection implements AutoCloseable {
 
     public KeelClient client() {
         return shared.client;
+    }
+
+    public ClientMetrics metrics() {
+        return shared.metrics;
     }
 
     /** Makes the future's failure say what was being done and which setting to check. */
