@@ -33,6 +33,8 @@ final class Ways {
         /** It needs another search. */
         boolean suspect;
         boolean searching;
+        /** A search has had a clear result. */
+        boolean known;
         /** When its last search ended, or -1. */
         long searchedAt = -1;
         /** Why that search found no way, or empty. */
@@ -88,7 +90,7 @@ final class Ways {
     /** Whether a refusal on this way is the node's last word, and not perhaps that of a stranger at its address. */
     boolean settled(String node, Way way) {
         Member member = members.get(node);
-        return member != null && member.searchedAt >= 0 && member.way.equals(way);
+        return member != null && member.known && member.way.equals(way);
     }
 
     void failed(Way way, Failure failure) {
@@ -144,6 +146,7 @@ final class Ways {
         member.searching = false;
         member.searchedAt = Loop.now();
         Way found = result.found();
+        member.known |= found != null || !timedOut(result.failures());
         member.trouble = found == null && result.failures().size() > 1 ? Failure.list(result.failures()) : "";
         if (found == null || found.equals(member.way)) {
             return;
@@ -161,6 +164,13 @@ final class Ways {
         if (result.failures().containsKey(left) && !result.alive().contains(left)) {
             connections.drop(left, "it does not lead to the node");
         }
+    }
+
+    /** Whether a search may have missed a detour only because that, or every endpoint, was slow. */
+    private boolean timedOut(Map<Way, Failure> failures) {
+        List<Way> silent = failures.entrySet().stream().filter(entry -> entry.getValue().is("deadline"))
+                .map(Map.Entry::getKey).toList();
+        return silent.containsAll(endpoints) || silent.stream().anyMatch(Way::isDetour);
     }
 
     private void changed() {
