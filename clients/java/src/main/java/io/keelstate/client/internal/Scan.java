@@ -23,6 +23,8 @@ final class Scan {
     private final OptionalInt hash;
     private final Era era;
     private final long deadline;
+    /** A stream that delivers may outlast the deadline, but may not be silent for longer than this. */
+    private final long pageMillis;
     private final CompletableFuture<List<ScanItem>> future;
     private final Pacer pacer;
     private final List<ScanItem> items = new ArrayList<>();
@@ -35,6 +37,7 @@ final class Scan {
         this.hash = hash;
         this.era = era;
         this.deadline = deadline;
+        pageMillis = Math.min(Limits.ATTEMPT_MILLIS, deadline - Loop.now());
         this.future = future;
         pacer = new Pacer(network, Operation.SCAN);
     }
@@ -86,7 +89,7 @@ final class Scan {
         if (Loop.now() >= deadline) {
             fail(Failure.expired(pacer.why()));
         } else {
-            network.loop.after(pacer.nextPause(), this::attempt);
+            network.loop.after(Math.min(pacer.nextPause(), deadline - Loop.now()), this::attempt);
         }
     }
 
@@ -115,7 +118,7 @@ final class Scan {
         @Override
         public void message(ScanPage page) {
             timer.cancel(false);
-            awaitPage(Limits.ATTEMPT_MILLIS);
+            awaitPage(pageMillis);
             network.router.sawBarrier(page.getToken().getBarrier());
             got.addAll(page.getItemsList());
         }

@@ -69,8 +69,9 @@ final class Writes {
         while (!waiting.isEmpty() && waiting.peek().deadline <= now) {
             refuse(waiting.remove(), Failure.expired(network.calls.lastFailure()));
         }
-        while (!unexplained.isEmpty() && unexplained.peek().deadline <= now) {
-            WriteCall call = unexplained.remove();
+        // They came in the order in which they were decided, which is not that of their deadlines.
+        for (WriteCall call : unexplained.stream().filter(call -> call.deadline <= now).toList()) {
+            unexplained.remove(call);
             complete(call, call.result());
         }
         List<WriteCall> expired = new ArrayList<>();
