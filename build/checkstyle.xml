@@ -14,11 +14,24 @@
         <property name="message" value="The line ends with a space."/>
     </module>
     <module name="SuppressWarningsFilter"/>
+    <module name="SuppressionSingleFilter">
+        <!-- Javadoc is required in the client's API, which is this one package. -->
+        <property name="checks" value="Javadoc"/>
+        <property name="files" value="^(?!.*main.java.io.keelstate.client.\w+\.java$)"/>
+    </module>
     <module name="TreeWalker">
         <module name="SuppressWarningsHolder"/>
         <module name="AvoidStarImport"/>
         <module name="RedundantImport"/>
         <module name="UnusedImports"/>
+
+        <module name="MissingJavadocType"/>
+        <module name="MissingJavadocMethod">
+            <property name="allowedAnnotations" value=""/>
+        </module>
+        <module name="JavadocVariable">
+            <property name="scope" value="public"/>
+        </module>
 
         <module name="ConstantName"/>
         <module name="LocalVariableName"/>

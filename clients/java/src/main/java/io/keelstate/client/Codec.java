@@ -8,7 +8,9 @@ public interface Codec<T> {
     /** The name of the declared type, such as {@code int64} or {@code tuple(string,int32)}. */
     String type();
 
+    /** Returns the stored form of a value, which is never null. Equal keys must give equal bytes. */
     byte[] encode(T value);
 
+    /** Returns the value that {@link #encode} has turned into these bytes. */
     T decode(byte[] bytes);
 }

@@ -13,15 +13,19 @@ import java.util.stream.Collectors;
 
 /** The codecs of all declared types. They write the same bytes as the Go client and keelctl. */
 public final class Codecs {
+    /** A signed 32-bit integer. The encodings sort as the numbers do. */
     public static final Codec<Integer> INT32 = of("int32",
             value -> ByteBuffer.allocate(4).putInt(value ^ Integer.MIN_VALUE).array(),
             bytes -> KeyHash.sized(bytes, 4).getInt() ^ Integer.MIN_VALUE);
+    /** A signed 64-bit integer. The encodings sort as the numbers do. */
     public static final Codec<Long> INT64 = of("int64",
             value -> ByteBuffer.allocate(8).putLong(value ^ Long.MIN_VALUE).array(),
             bytes -> KeyHash.sized(bytes, 8).getLong() ^ Long.MIN_VALUE);
+    /** Text in UTF-8. A string with half of a surrogate pair is refused. */
     public static final Codec<String> STRING = of("string", Codecs::encodeText, Codecs::decodeText);
     /** Arrays are not copied: leave them alone until the call has completed. */
     public static final Codec<byte[]> BYTES = of("bytes", value -> value, bytes -> bytes);
+    /** A boolean in one byte. */
     public static final Codec<Boolean> BOOL = of("bool", value -> new byte[] {(byte) (value ? 1 : 0)}, Codecs::decodeBool);
     /** For values only. */
     public static final Codec<Double> FLOAT64 = of("float64", Codecs::encodeFloat, Codecs::decodeFloat);

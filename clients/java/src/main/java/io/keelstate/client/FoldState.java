@@ -17,6 +17,7 @@ public final class FoldState<K, I, O> extends KeyedState<K> {
         this.results = results;
     }
 
+    /** Returns this state in another namespace. Null is the void one. */
     @Override
     public FoldState<K, I, O> in(byte[] name) {
         return new FoldState<>(keyspace, id, name, inputs, results);
@@ -27,22 +28,27 @@ public final class FoldState<K, I, O> extends KeyedState<K> {
         return load(key).thenApply(Item::value);
     }
 
+    /** Reads the result together with its version, for {@link #ifVersion}. */
     public CompletableFuture<Item<O>> load(K key) {
         return ask(key, cell -> cell.query(QueryKind.QUERY_KIND_GET)).thenApply(answer -> item(results, answer));
     }
 
+    /** Folds an element into the key's result, without reading that. */
     public CompletableFuture<Void> add(K key, I element) {
         return write(() -> addOp(key, element));
     }
 
+    /** Returns {@link #add} as a mutation for a batch; nothing is sent. */
     public Mutation addOp(K key, I element) {
         return addAllOp(key, Collections.singletonList(element));
     }
 
+    /** Folds the elements into the key's result, in order and in one step. */
     public CompletableFuture<Void> addAll(K key, List<I> elements) {
         return write(() -> addAllOp(key, elements));
     }
 
+    /** Returns {@link #addAll} as a mutation for a batch; nothing is sent. */
     public Mutation addAllOp(K key, List<I> elements) {
         return withElements(key, MutationOp.MUTATION_OP_ADD, inputs, elements);
     }
@@ -52,10 +58,12 @@ public final class FoldState<K, I, O> extends KeyedState<K> {
         return write(() -> merge(key, sources));
     }
 
+    /** Returns {@link #mergeNamespaces} as a mutation for a batch; nothing is sent. */
     public Mutation mergeNamespacesOp(K key, List<byte[]> sources) {
         return merge(key, sources);
     }
 
+    /** Holds if the key still has the version that {@link #load} gave. */
     public Precondition ifVersion(K key, long version) {
         return hasVersion(key, version);
     }

@@ -29,6 +29,7 @@ public final class KeelClient implements AutoCloseable {
         engine = new Engine(settings);
     }
 
+    /** Starts with the default settings. Give it {@link Builder#endpoints} before you build the client. */
     public static Builder builder() {
         return new Builder();
     }
@@ -114,7 +115,10 @@ public final class KeelClient implements AutoCloseable {
         private Builder() {
         }
 
-        /** Nodes as host:port. One is enough: the client learns the others. */
+        /**
+         * Nodes as host:port. One is enough, and it may be a forwarded port or a load balancer: the client learns the
+         * others, and reaches them through an endpoint if their advertised addresses do not work.
+         */
         public Builder endpoints(List<String> hostPorts) {
             Limits.present("endpoints", hostPorts).forEach(Address::parse);
             endpoints = hostPorts.stream().distinct().toList();

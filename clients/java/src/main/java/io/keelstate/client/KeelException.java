@@ -10,6 +10,7 @@ public final class KeelException extends RuntimeException {
     private final String field;
     private final Outcome outcome;
 
+    /** Builds the message from all four arguments. {@code field} may be empty. */
     public KeelException(String reason, String field, Outcome outcome, String text) {
         super(reason + ": " + (field.isEmpty() || text.startsWith(field) ? "" : field + ": ") + text
                 + " [outcome: " + outcome.name().toLowerCase(Locale.ROOT).replace('_', ' ') + "]");

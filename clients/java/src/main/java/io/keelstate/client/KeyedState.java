@@ -41,24 +41,29 @@ public abstract sealed class KeyedState<K> permits ValueState, ListState, MapSta
     /** Returns this state in another namespace. */
     public abstract KeyedState<K> in(byte[] name);
 
+    /** Tells whether the key has nothing in this namespace, without fetching its contents. */
     public CompletableFuture<Boolean> isEmpty(K key) {
         return ask(key, cell -> cell.query(QueryKind.QUERY_KIND_IS_EMPTY)).thenApply(answer -> !answer.getFound());
     }
 
+    /** Removes all that the key has in this namespace. It succeeds if there is nothing. */
     public CompletableFuture<Void> clear(K key) {
         return write(() -> clearOp(key));
     }
 
+    /** Returns {@link #clear} as a mutation for a batch; nothing is sent. */
     public Mutation clearOp(K key) {
         Cell cell = cell(key);
         return cell.mutation(cell.change(MutationOp.MUTATION_OP_CLEAR));
     }
 
+    /** Holds if the key has nothing in this namespace. */
     public Precondition ifAbsent(K key) {
         Cell cell = cell(key);
         return cell.precondition(cell.condition(PreconditionKind.PRECONDITION_KIND_ABSENT));
     }
 
+    /** Holds if the key has anything in this namespace. */
     public Precondition ifPresent(K key) {
         Cell cell = cell(key);
         return cell.precondition(cell.condition(PreconditionKind.PRECONDITION_KIND_PRESENT));

@@ -37,41 +37,49 @@ public final class Keyspace<K> {
         return new Keyspace<>(engine, keyspace, keys, Limits.present("ttl", timeToLive));
     }
 
+    /** Opens a state of partitions with branches and marks, and creates it if it does not exist. */
     public CompletableFuture<BranchedState<K>> declareBranched(String name) {
         return declare(() -> describe(name, StateKind.STATE_KIND_BRANCHED, Codecs.BYTES))
                 .thenApply(state -> new BranchedState<>(this, state.getId()));
     }
 
+    /** Opens an existing branched state, or fails with {@code undeclared_state}. */
     public CompletableFuture<BranchedState<K>> openBranched(String name) {
         return open(() -> describe(name, StateKind.STATE_KIND_BRANCHED, Codecs.BYTES))
                 .thenApply(state -> new BranchedState<>(this, state.getId()));
     }
 
+    /** Opens a state with one value per key and namespace, and creates it if it does not exist. */
     public <V> CompletableFuture<ValueState<K, V>> declareValue(String name, Codec<V> values) {
         return declare(() -> describe(name, StateKind.STATE_KIND_VALUE, values))
                 .thenApply(state -> new ValueState<>(this, state.getId(), null, values));
     }
 
+    /** Opens an existing value state, or fails with {@code undeclared_state}. */
     public <V> CompletableFuture<ValueState<K, V>> openValue(String name, Codec<V> values) {
         return open(() -> describe(name, StateKind.STATE_KIND_VALUE, values))
                 .thenApply(state -> new ValueState<>(this, state.getId(), null, values));
     }
 
+    /** Opens a state with a list per key and namespace, and creates it if it does not exist. */
     public <V> CompletableFuture<ListState<K, V>> declareList(String name, Codec<V> values) {
         return declare(() -> describe(name, StateKind.STATE_KIND_LIST, values))
                 .thenApply(state -> new ListState<>(this, state.getId(), null, values));
     }
 
+    /** Opens an existing list state, or fails with {@code undeclared_state}. */
     public <V> CompletableFuture<ListState<K, V>> openList(String name, Codec<V> values) {
         return open(() -> describe(name, StateKind.STATE_KIND_LIST, values))
                 .thenApply(state -> new ListState<>(this, state.getId(), null, values));
     }
 
+    /** Opens a state with a map per key and namespace, and creates it if it does not exist. */
     public <U, V> CompletableFuture<MapState<K, U, V>> declareMap(String name, Codec<U> userKeys, Codec<V> values) {
         return declare(() -> describe(name, StateKind.STATE_KIND_MAP, values).setUserKeyType(Limits.present("userKeys", userKeys).type()))
                 .thenApply(state -> new MapState<>(this, state.getId(), null, userKeys, values));
     }
 
+    /** Opens an existing map state, or fails with {@code undeclared_state}. */
     public <U, V> CompletableFuture<MapState<K, U, V>> openMap(String name, Codec<U> userKeys, Codec<V> values) {
         return open(() -> describe(name, StateKind.STATE_KIND_MAP, values).setUserKeyType(Limits.present("userKeys", userKeys).type()))
                 .thenApply(state -> new MapState<>(this, state.getId(), null, userKeys, values));
@@ -83,6 +91,7 @@ public final class Keyspace<K> {
                 .thenApply(state -> new FoldState<>(this, state.getId(), null, values, values));
     }
 
+    /** Opens an existing reducing state, whatever its function is. */
     public <V> CompletableFuture<FoldState<K, V, V>> openReducing(String name, Codec<V> values) {
         return open(() -> describe(name, StateKind.STATE_KIND_REDUCING, values))
                 .thenApply(state -> new FoldState<>(this, state.getId(), null, values, values));
@@ -97,6 +106,7 @@ public final class Keyspace<K> {
                 .thenApply(state -> new FoldState<>(this, state.getId(), null, in, out));
     }
 
+    /** Opens an existing aggregating state. {@code out} must fit the result of its function. */
     public <I, O> CompletableFuture<FoldState<K, I, O>> openAggregating(String name, Codec<I> in, Codec<O> out) {
         return open(() -> describe(name, StateKind.STATE_KIND_AGGREGATING, in)).thenApply(state -> {
             Declarations.yielding(state.getFunction(), in, out);

@@ -14,6 +14,7 @@ public final class ListState<K, V> extends KeyedState<K> {
         this.values = values;
     }
 
+    /** Returns this state in another namespace. Null is the void one. */
     @Override
     public ListState<K, V> in(byte[] name) {
         return new ListState<>(keyspace, id, name, values);
@@ -25,18 +26,22 @@ public final class ListState<K, V> extends KeyedState<K> {
                 entry -> Values.decode(values, entry.getValue()));
     }
 
+    /** Appends an element, without reading the list. */
     public CompletableFuture<Void> add(K key, V element) {
         return write(() -> addOp(key, element));
     }
 
+    /** Returns {@link #add} as a mutation for a batch; nothing is sent. */
     public Mutation addOp(K key, V element) {
         return addAllOp(key, Collections.singletonList(element));
     }
 
+    /** Appends the elements in order and in one step. */
     public CompletableFuture<Void> addAll(K key, List<V> elements) {
         return write(() -> addAllOp(key, elements));
     }
 
+    /** Returns {@link #addAll} as a mutation for a batch; nothing is sent. */
     public Mutation addAllOp(K key, List<V> elements) {
         return withElements(key, MutationOp.MUTATION_OP_LIST_ADD, values, elements);
     }
@@ -46,6 +51,7 @@ public final class ListState<K, V> extends KeyedState<K> {
         return write(() -> updateOp(key, elements));
     }
 
+    /** Returns {@link #update} as a mutation for a batch; nothing is sent. */
     public Mutation updateOp(K key, List<V> elements) {
         return withElements(key, MutationOp.MUTATION_OP_LIST_UPDATE, values, elements);
     }
@@ -55,6 +61,7 @@ public final class ListState<K, V> extends KeyedState<K> {
         return write(() -> merge(key, sources));
     }
 
+    /** Returns {@link #mergeNamespaces} as a mutation for a batch; nothing is sent. */
     public Mutation mergeNamespacesOp(K key, List<byte[]> sources) {
         return merge(key, sources);
     }

@@ -25,6 +25,7 @@ public final class MapState<K, U, V> extends KeyedState<K> {
         this.values = values;
     }
 
+    /** Returns this state in another namespace. Null is the void one. */
     @Override
     public MapState<K, U, V> in(byte[] name) {
         return new MapState<>(keyspace, id, name, userKeys, values);
@@ -35,10 +36,12 @@ public final class MapState<K, U, V> extends KeyedState<K> {
         return load(key, userKey).thenApply(Item::value);
     }
 
+    /** Reads an entry together with its version, for {@link #ifEntryVersion}. */
     public CompletableFuture<Item<V>> load(K key, U userKey) {
         return ask(key, cell -> cell.query(QueryKind.QUERY_KIND_GET).setUserKey(encode(userKey))).thenApply(answer -> item(values, answer));
     }
 
+    /** Tells whether the map has the entry, even with a null value. */
     public CompletableFuture<Boolean> contains(K key, U userKey) {
         return ask(key, cell -> cell.query(QueryKind.QUERY_KIND_CONTAINS).setUserKey(encode(userKey))).thenApply(Answer::getFound);
     }
@@ -48,18 +51,22 @@ public final class MapState<K, U, V> extends KeyedState<K> {
         return readAll(key, page -> page.getEntriesList().stream().map(this::entry).toList(), this::entry);
     }
 
+    /** Adds or replaces an entry. A null value is stored, and does not remove it. */
     public CompletableFuture<Void> put(K key, U userKey, V value) {
         return write(() -> putOp(key, userKey, value));
     }
 
+    /** Returns {@link #put} as a mutation for a batch; nothing is sent. */
     public Mutation putOp(K key, U userKey, V value) {
         return putAllOp(key, Collections.singletonMap(userKey, value));
     }
 
+    /** Adds or replaces these entries in one step, and keeps the others. */
     public CompletableFuture<Void> putAll(K key, Map<U, V> entries) {
         return write(() -> putAllOp(key, entries));
     }
 
+    /** Returns {@link #putAll} as a mutation for a batch; nothing is sent. */
     public Mutation putAllOp(K key, Map<U, V> entries) {
         Cell cell = cell(key);
         StateOuterClass.Mutation.Builder change = cell.change(MutationOp.MUTATION_OP_MAP_PUT);
@@ -70,20 +77,24 @@ public final class MapState<K, U, V> extends KeyedState<K> {
         return cell.mutation(change);
     }
 
+    /** Removes an entry. It succeeds if there is none. */
     public CompletableFuture<Void> remove(K key, U userKey) {
         return write(() -> removeOp(key, userKey));
     }
 
+    /** Returns {@link #remove} as a mutation for a batch; nothing is sent. */
     public Mutation removeOp(K key, U userKey) {
         Cell cell = cell(key);
         return cell.mutation(cell.change(MutationOp.MUTATION_OP_MAP_REMOVE).addEntries(MapEntry.newBuilder().setUserKey(encode(userKey))));
     }
 
+    /** Holds if the map lacks the entry. */
     public Precondition ifEntryAbsent(K key, U userKey) {
         Cell cell = cell(key);
         return cell.precondition(onEntry(cell, userKey, PreconditionKind.PRECONDITION_KIND_ABSENT));
     }
 
+    /** Holds if the map has the entry, even with a null value. */
     public Precondition ifEntryPresent(K key, U userKey) {
         Cell cell = cell(key);
         return cell.precondition(onEntry(cell, userKey, PreconditionKind.PRECONDITION_KIND_PRESENT));
@@ -96,6 +107,7 @@ public final class MapState<K, U, V> extends KeyedState<K> {
                 : onEntry(cell, userKey, PreconditionKind.PRECONDITION_KIND_EQUAL).setValue(encodeValue(value)));
     }
 
+    /** Holds if the entry still has the version that {@link #load} gave. */
     public Precondition ifEntryVersion(K key, U userKey, long version) {
         Cell cell = cell(key);
         return cell.precondition(onEntry(cell, userKey, PreconditionKind.PRECONDITION_KIND_VERSION).setVersion(version));

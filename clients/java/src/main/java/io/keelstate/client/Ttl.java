@@ -15,6 +15,7 @@ import keelstate.v1.Common.TtlOptions;
 public record Ttl(Duration duration, boolean refreshOnRead, boolean returnExpired) {
     private static final Duration MOST = Duration.ofDays(100 * 365);
 
+    /** Throws {@link KeelException} if the duration is out of range or has a fraction of a millisecond. */
     public Ttl {
         if (Limits.present("ttl", duration).compareTo(Duration.ofMillis(1)) < 0 || duration.compareTo(MOST) > 0
                 || duration.getNano() % 1_000_000 != 0) {
@@ -22,6 +23,7 @@ public record Ttl(Duration duration, boolean refreshOnRead, boolean returnExpire
         }
     }
 
+    /** Returns a time to live that only writes restart, and that hides expired values. */
     public static Ttl of(Duration duration) {
         return new Ttl(duration, false, false);
     }

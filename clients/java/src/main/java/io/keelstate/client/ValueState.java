@@ -15,6 +15,7 @@ public final class ValueState<K, V> extends KeyedState<K> {
         this.values = values;
     }
 
+    /** Returns this state in another namespace. Null is the void one. */
     @Override
     public ValueState<K, V> in(byte[] name) {
         return new ValueState<>(keyspace, id, name, values);
@@ -25,14 +26,17 @@ public final class ValueState<K, V> extends KeyedState<K> {
         return load(key).thenApply(Item::value);
     }
 
+    /** Reads the value together with its version, for {@link #ifVersion}. */
     public CompletableFuture<Item<V>> load(K key) {
         return ask(key, cell -> cell.query(QueryKind.QUERY_KIND_GET)).thenApply(answer -> item(values, answer));
     }
 
+    /** Stores a value, which must not be null. {@link #clear} removes it. */
     public CompletableFuture<Void> set(K key, V value) {
         return write(() -> setOp(key, value));
     }
 
+    /** Returns {@link #set} as a mutation for a batch; nothing is sent. */
     public Mutation setOp(K key, V value) {
         Cell cell = cell(key);
         return cell.mutation(cell.change(MutationOp.MUTATION_OP_VALUE_PUT)
@@ -46,6 +50,7 @@ public final class ValueState<K, V> extends KeyedState<K> {
                 .setValue(Values.encode("value", values, value, Limits.VALUE_BYTES)));
     }
 
+    /** Holds if the key still has the version that {@link #load} gave. */
     public Precondition ifVersion(K key, long version) {
         return hasVersion(key, version);
     }
