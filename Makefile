@@ -275,7 +275,7 @@ flink-tools: java-tools
 	@build/deps.sh curl
 	@build/flink.sh
 
-java: deps java-tools ## Checkstyle and all tests of the Java client and the Flink backend
+java: deps java-tools ## the linters and all tests of the Java client and the Flink backend
 	@$(runtests) -stages java,java-slow
 
 flink-test: deps flink-tools flink-jar ## the backend in real Flink processes, with kills and splits

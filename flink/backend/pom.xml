@@ -186,4 +186,47 @@
             </plugin>
         </plugins>
     </build>
+
+    <profiles>
+        <profile>
+            <!-- mvn -Perrorprone compile. The client and the Flink backend have the same profile. -->
+            <id>errorprone</id>
+            <properties>
+                <errorprone.checks>-XepDisableAllWarnings -Xep:GuardedBy:ERROR -Xep:NullAway:ERROR</errorprone.checks>
+                <errorprone.scope>-XepOpt:NullAway:AnnotatedPackages=io.keelstate</errorprone.scope>
+                <errorprone.skip>-XepExcludedPaths:.*/generated-sources/.*</errorprone.skip>
+                <errorprone>${errorprone.checks} ${errorprone.scope} ${errorprone.skip}</errorprone>
+            </properties>
+            <build>
+                <!-- Classes from another build would count as checked. -->
+                <directory>${project.basedir}/target/errorprone</directory>
+                <plugins>
+                    <plugin>
+                        <artifactId>maven-compiler-plugin</artifactId>
+                        <configuration>
+                            <fork>true</fork>
+                            <compilerArgs combine.children="append">
+                                <arg>-J-XX:VMOptionsFile=${project.basedir}/../../build/errorprone.jvm</arg>
+                                <arg>-XDcompilePolicy=simple</arg>
+                                <arg>--should-stop=ifError=FLOW</arg>
+                                <arg>-Xplugin:ErrorProne ${errorprone}</arg>
+                            </compilerArgs>
+                            <annotationProcessorPaths>
+                                <path>
+                                    <groupId>com.google.errorprone</groupId>
+                                    <artifactId>error_prone_core</artifactId>
+                                    <version>2.42.0</version>
+                                </path>
+                                <path>
+                                    <groupId>com.uber.nullaway</groupId>
+                                    <artifactId>nullaway</artifactId>
+                                    <version>0.13.2</version>
+                                </path>
+                            </annotationProcessorPaths>
+                        </configuration>
+                    </plugin>
+                </plugins>
+            </build>
+        </profile>
+    </profiles>
 </project>

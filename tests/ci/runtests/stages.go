@@ -78,7 +78,7 @@ func stages() []stage {
 		{"java", "the Java client and the Flink backend", 20 * time.Minute, quick, runJava, prepareJava},
 		{slowStage, "what make test leaves out of the stages unit and crash", 20 * time.Minute, slow, runSlow, nil},
 		{"chaos", "simulated clusters, and real ones under faults", 12 * time.Minute, slow, runChaos, nil},
-		{"java-slow", "Checkstyle and the Java tests tagged slow", 30 * time.Minute, slow, runSlowJava, nil},
+		{"java-slow", "the Java linters and the tests tagged slow", 30 * time.Minute, slow, runSlowJava, nil},
 		{"flink", "the shaded jar in real Flink processes", 20 * time.Minute, slow, runFlink, nil},
 		{"race", "the concurrent packages under the race detector", 20 * time.Minute, slow, runRace, prepareRace},
 		{"checks", "linters, generated code and the stage rules", 12 * time.Minute, slow, runChecks, prepareChecks},

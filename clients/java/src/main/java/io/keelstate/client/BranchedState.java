@@ -5,6 +5,7 @@ import java.time.Instant;
 import java.util.List;
 import java.util.OptionalInt;
 import java.util.concurrent.CompletableFuture;
+import javax.annotation.Nullable;
 import keelstate.v1.StateOuterClass;
 import keelstate.v1.StateOuterClass.ScanItem;
 import keelstate.v1.StateOuterClass.ScanRequest;
@@ -21,7 +22,7 @@ public final class BranchedState<K> {
     }
 
     /** Names a partition; nothing is sent. A null namespace is the void one, which differs from the empty one. */
-    public Partition partition(K key, byte[] namespace) {
+    public Partition partition(K key, @Nullable byte[] namespace) {
         return new Partition(keyspace.engine, keyspace.cell(id, key, Cell.namespace(namespace)), rowSize);
     }
 
@@ -37,7 +38,7 @@ public final class BranchedState<K> {
     }
 
     /** Lists the branches and marks of one partition. A null namespace is the void one. */
-    public CompletableFuture<List<Holder<K>>> holders(K key, byte[] namespace) {
+    public CompletableFuture<List<Holder<K>>> holders(K key, @Nullable byte[] namespace) {
         ScanRequest.Builder request = ScanRequest.newBuilder().setFilterNamespace(true);
         if (namespace != null) {
             request.getNamespaceBuilder().setValue(ByteString.copyFrom(namespace));

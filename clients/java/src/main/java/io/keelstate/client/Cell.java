@@ -5,6 +5,7 @@ import io.keelstate.client.internal.Check;
 import io.keelstate.client.internal.Limits;
 import io.keelstate.client.internal.Op;
 import java.util.List;
+import javax.annotation.Nullable;
 import keelstate.v1.StateOuterClass;
 import keelstate.v1.StateOuterClass.MutationOp;
 import keelstate.v1.StateOuterClass.Namespace;
@@ -14,8 +15,9 @@ import keelstate.v1.StateOuterClass.QueryKind;
 import keelstate.v1.StateOuterClass.ScanRequest;
 
 /** One key and namespace of a state. The void namespace is null. */
-record Cell(int state, ByteString key, int hash, Namespace namespace) {
-    static Namespace namespace(byte[] name) {
+record Cell(int state, ByteString key, int hash, @Nullable Namespace namespace) {
+    @Nullable
+    static Namespace namespace(@Nullable byte[] name) {
         if (name == null) {
             return null;
         }

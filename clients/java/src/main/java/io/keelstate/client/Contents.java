@@ -6,6 +6,7 @@ import io.keelstate.client.internal.Limits;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import javax.annotation.Nullable;
 import keelstate.v1.StateOuterClass.Answer;
 import keelstate.v1.StateOuterClass.BranchQuery;
 import keelstate.v1.StateOuterClass.MapEntry;
@@ -51,7 +52,8 @@ public final class Contents {
      * Returns rows from a key on, in byte order. A null {@code from} is the beginning, and {@code end} is exclusive or null.
      * The limits are upper bounds, except that the first row may exceed {@code maxBytes}. With {@code keysOnly} the values are null.
      */
-    public CompletableFuture<Page> page(byte[] from, byte[] end, int maxRows, int maxBytes, boolean keysOnly) {
+    public CompletableFuture<Page> page(@Nullable byte[] from, @Nullable byte[] end, int maxRows, int maxBytes,
+            boolean keysOnly) {
         return Values.deferring(() -> {
             if (maxRows < 1 || maxBytes < 1) {
                 throw Limits.invalid(maxRows < 1 ? "maxRows" : "maxBytes", "it is " + Math.min(maxRows, maxBytes) + "; use at least 1");

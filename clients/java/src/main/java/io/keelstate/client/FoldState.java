@@ -3,6 +3,7 @@ package io.keelstate.client;
 import java.util.Collections;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import javax.annotation.Nullable;
 import keelstate.v1.StateOuterClass.MutationOp;
 import keelstate.v1.StateOuterClass.QueryKind;
 
@@ -11,7 +12,7 @@ public final class FoldState<K, I, O> extends KeyedState<K> {
     private final Codec<I> inputs;
     private final Codec<O> results;
 
-    FoldState(Keyspace<K> keyspace, int id, byte[] namespace, Codec<I> inputs, Codec<O> results) {
+    FoldState(Keyspace<K> keyspace, int id, @Nullable byte[] namespace, Codec<I> inputs, Codec<O> results) {
         super(keyspace, id, namespace);
         this.inputs = inputs;
         this.results = results;
@@ -19,7 +20,7 @@ public final class FoldState<K, I, O> extends KeyedState<K> {
 
     /** Returns this state in another namespace. Null is the void one. */
     @Override
-    public FoldState<K, I, O> in(byte[] name) {
+    public FoldState<K, I, O> in(@Nullable byte[] name) {
         return new FoldState<>(keyspace, id, name, inputs, results);
     }
 

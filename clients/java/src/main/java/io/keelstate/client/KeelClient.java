@@ -104,6 +104,7 @@ public final class KeelClient implements AutoCloseable {
     /** The settings of a client. Only the endpoints are required. */
     public static final class Builder {
         private List<String> endpoints = List.of();
+        @Nullable
         private Path tls;
         private int leaseMillis = 60_000;
         private long timeoutMillis = 30_000;
@@ -126,7 +127,7 @@ public final class KeelClient implements AutoCloseable {
         }
 
         /** Uses mutual TLS with a directory written by {@code keelctl certs client}; null means plaintext. */
-        public Builder tls(Path dir) {
+        public Builder tls(@Nullable Path dir) {
             tls = dir;
             return this;
         }

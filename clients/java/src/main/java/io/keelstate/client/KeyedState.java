@@ -6,6 +6,7 @@ import java.util.OptionalInt;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Function;
 import java.util.function.Supplier;
+import javax.annotation.Nullable;
 import keelstate.v1.StateOuterClass;
 import keelstate.v1.StateOuterClass.Answer;
 import keelstate.v1.StateOuterClass.MapEntry;
@@ -30,16 +31,17 @@ public abstract sealed class KeyedState<K> permits ValueState, ListState, MapSta
 
     final Keyspace<K> keyspace;
     final int id;
+    @Nullable
     private final Namespace namespace;
 
-    KeyedState(Keyspace<K> keyspace, int id, byte[] namespace) {
+    KeyedState(Keyspace<K> keyspace, int id, @Nullable byte[] namespace) {
         this.keyspace = keyspace;
         this.id = id;
         this.namespace = Cell.namespace(namespace);
     }
 
     /** Returns this state in another namespace. */
-    public abstract KeyedState<K> in(byte[] name);
+    public abstract KeyedState<K> in(@Nullable byte[] name);
 
     /** Tells whether the key has nothing in this namespace, without fetching its contents. */
     public CompletableFuture<Boolean> isEmpty(K key) {

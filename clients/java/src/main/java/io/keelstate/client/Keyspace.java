@@ -7,6 +7,7 @@ import io.keelstate.client.internal.Limits;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Supplier;
 import java.util.function.ToIntFunction;
+import javax.annotation.Nullable;
 import keelstate.v1.Common.Declaration;
 import keelstate.v1.Common.StateKind;
 import keelstate.v1.StateOuterClass.Namespace;
@@ -22,9 +23,10 @@ public final class Keyspace<K> {
     final Codec<K> keys;
     private final String keyspace;
     private final ToIntFunction<byte[]> hash;
+    @Nullable
     private final Ttl ttl;
 
-    Keyspace(Engine engine, String name, Codec<K> keys, Ttl ttl) {
+    Keyspace(Engine engine, String name, Codec<K> keys, @Nullable Ttl ttl) {
         this.engine = engine;
         this.keys = Limits.present("keys", keys);
         this.ttl = ttl;
@@ -114,7 +116,7 @@ public final class Keyspace<K> {
         });
     }
 
-    Cell cell(int state, K key, Namespace namespace) {
+    Cell cell(int state, K key, @Nullable Namespace namespace) {
         byte[] encoded = Values.bytes("key", keys, key);
         Limits.check("key", encoded.length, Limits.KEY_BYTES);
         try {

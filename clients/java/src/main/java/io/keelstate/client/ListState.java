@@ -3,20 +3,21 @@ package io.keelstate.client;
 import java.util.Collections;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import javax.annotation.Nullable;
 import keelstate.v1.StateOuterClass.MutationOp;
 
 /** A list per key and namespace. It has no null elements. */
 public final class ListState<K, V> extends KeyedState<K> {
     private final Codec<V> values;
 
-    ListState(Keyspace<K> keyspace, int id, byte[] namespace, Codec<V> values) {
+    ListState(Keyspace<K> keyspace, int id, @Nullable byte[] namespace, Codec<V> values) {
         super(keyspace, id, namespace);
         this.values = values;
     }
 
     /** Returns this state in another namespace. Null is the void one. */
     @Override
-    public ListState<K, V> in(byte[] name) {
+    public ListState<K, V> in(@Nullable byte[] name) {
         return new ListState<>(keyspace, id, name, values);
     }
 

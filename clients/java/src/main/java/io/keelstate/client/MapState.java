@@ -7,6 +7,7 @@ import java.util.Collections;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
+import javax.annotation.Nullable;
 import keelstate.v1.StateOuterClass;
 import keelstate.v1.StateOuterClass.Answer;
 import keelstate.v1.StateOuterClass.MapEntry;
@@ -19,7 +20,7 @@ public final class MapState<K, U, V> extends KeyedState<K> {
     private final Codec<U> userKeys;
     private final Codec<V> values;
 
-    MapState(Keyspace<K> keyspace, int id, byte[] namespace, Codec<U> userKeys, Codec<V> values) {
+    MapState(Keyspace<K> keyspace, int id, @Nullable byte[] namespace, Codec<U> userKeys, Codec<V> values) {
         super(keyspace, id, namespace);
         this.userKeys = userKeys;
         this.values = values;
@@ -27,7 +28,7 @@ public final class MapState<K, U, V> extends KeyedState<K> {
 
     /** Returns this state in another namespace. Null is the void one. */
     @Override
-    public MapState<K, U, V> in(byte[] name) {
+    public MapState<K, U, V> in(@Nullable byte[] name) {
         return new MapState<>(keyspace, id, name, userKeys, values);
     }
 
@@ -52,12 +53,12 @@ public final class MapState<K, U, V> extends KeyedState<K> {
     }
 
     /** Adds or replaces an entry. A null value is stored, and does not remove it. */
-    public CompletableFuture<Void> put(K key, U userKey, V value) {
+    public CompletableFuture<Void> put(K key, U userKey, @Nullable V value) {
         return write(() -> putOp(key, userKey, value));
     }
 
     /** Returns {@link #put} as a mutation for a batch; nothing is sent. */
-    public Mutation putOp(K key, U userKey, V value) {
+    public Mutation putOp(K key, U userKey, @Nullable V value) {
         return putAllOp(key, Collections.singletonMap(userKey, value));
     }
 
@@ -101,7 +102,7 @@ public final class MapState<K, U, V> extends KeyedState<K> {
     }
 
     /** Holds if the entry is present with the same bytes as this value, or with null if that is given. */
-    public Precondition ifEntryEqual(K key, U userKey, V value) {
+    public Precondition ifEntryEqual(K key, U userKey, @Nullable V value) {
         Cell cell = cell(key);
         return cell.precondition(value == null ? onEntry(cell, userKey, PreconditionKind.PRECONDITION_KIND_NULL)
                 : onEntry(cell, userKey, PreconditionKind.PRECONDITION_KIND_EQUAL).setValue(encodeValue(value)));

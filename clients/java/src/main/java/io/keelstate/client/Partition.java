@@ -6,6 +6,7 @@ import io.keelstate.client.internal.Op;
 import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
 import java.util.List;
+import javax.annotation.Nullable;
 import keelstate.v1.StateOuterClass;
 import keelstate.v1.StateOuterClass.BranchCall;
 import keelstate.v1.StateOuterClass.BranchQuery;
@@ -34,7 +35,7 @@ public final class Partition {
     }
 
     /** Creates a branch from a mark, or an empty one if that is null. The branch closes with the client's session. */
-    public Mutation open(String branch, String fromMark, String label) {
+    public Mutation open(String branch, @Nullable String fromMark, @Nullable String label) {
         return cell.mutation(change(MutationOp.MUTATION_OP_BRANCH_OPEN,
                 onBranch(branch).setMark(fromMark == null ? "" : id("mark", fromMark)).setLabel(label(label))));
     }
@@ -66,7 +67,7 @@ public final class Partition {
      * Creates a mark of what a branch holds. It fails with {@code precondition_failed} unless exactly {@code writes}
      * rows were written to the branch since it was opened, so a mark never lacks a write that was refused.
      */
-    public Mutation mark(String branch, String mark, String label, long writes) {
+    public Mutation mark(String branch, String mark, @Nullable String label, long writes) {
         if (writes < 0) {
             throw Limits.invalid("writes", "it is " + writes + "; give the number of rows written since the branch was opened");
         }
@@ -75,7 +76,7 @@ public final class Partition {
     }
 
     /** Creates a mark with the contents of another one. It needs cluster version 5. */
-    public Mutation copy(String fromMark, String mark, String label) {
+    public Mutation copy(String fromMark, String mark, @Nullable String label) {
         return cell.mutation(change(MutationOp.MUTATION_OP_BRANCH_COPY, BranchCall.newBuilder()
                 .setOrigin(id("fromMark", fromMark)).setMark(id("mark", mark)).setLabel(label(label))));
     }
@@ -135,7 +136,7 @@ public final class Partition {
         return id;
     }
 
-    private static String label(String label) {
+    private static String label(@Nullable String label) {
         String text = label == null ? "" : label;
         Limits.check("label", text.getBytes(StandardCharsets.UTF_8).length, LABEL_BYTES);
         return text;

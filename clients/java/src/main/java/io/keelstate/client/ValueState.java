@@ -2,6 +2,7 @@ package io.keelstate.client;
 
 import io.keelstate.client.internal.Limits;
 import java.util.concurrent.CompletableFuture;
+import javax.annotation.Nullable;
 import keelstate.v1.StateOuterClass.MutationOp;
 import keelstate.v1.StateOuterClass.PreconditionKind;
 import keelstate.v1.StateOuterClass.QueryKind;
@@ -10,14 +11,14 @@ import keelstate.v1.StateOuterClass.QueryKind;
 public final class ValueState<K, V> extends KeyedState<K> {
     private final Codec<V> values;
 
-    ValueState(Keyspace<K> keyspace, int id, byte[] namespace, Codec<V> values) {
+    ValueState(Keyspace<K> keyspace, int id, @Nullable byte[] namespace, Codec<V> values) {
         super(keyspace, id, namespace);
         this.values = values;
     }
 
     /** Returns this state in another namespace. Null is the void one. */
     @Override
-    public ValueState<K, V> in(byte[] name) {
+    public ValueState<K, V> in(@Nullable byte[] name) {
         return new ValueState<>(keyspace, id, name, values);
     }
 

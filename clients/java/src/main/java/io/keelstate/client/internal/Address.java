@@ -2,6 +2,7 @@ package io.keelstate.client.internal;
 
 import java.net.URI;
 import java.net.URISyntaxException;
+import javax.annotation.Nullable;
 
 /** A host and a port. */
 public record Address(String host, int port) {
@@ -15,6 +16,7 @@ public record Address(String host, int port) {
     }
 
     /** Returns null for what cannot be dialled. */
+    @Nullable
     static Address tryParse(String text) {
         try {
             String standard = withoutUnderscores(text);

@@ -28,8 +28,10 @@ final class Connections {
     private static final long LINGER_MILLIS = 1000;
 
     private final Loop loop;
+    @Nullable
     private final Certificates certificates;
     private final Map<Way, Connection> open = new HashMap<>();
+    @Nullable
     private String cluster;
     private long heard;
     private boolean closed;
@@ -39,7 +41,7 @@ final class Connections {
         void message(A message);
 
         /** The failure is null after a regular end. */
-        void ended(Failure failure);
+        void ended(@Nullable Failure failure);
 
         default void writable() {
         }
@@ -47,6 +49,7 @@ final class Connections {
 
     private final class Connection {
         final Address address;
+        @Nullable
         final SslContext tls;
         final ManagedChannel channel;
         final long created = Loop.now();
@@ -77,14 +80,14 @@ final class Connections {
 
         boolean worn() {
             ConnectivityState state = channel.getState(false);
-            if (tls != null && state != ConnectivityState.READY && tls != certificates.current(address)) {
+            if (certificates != null && state != ConnectivityState.READY && tls != certificates.current(address)) {
                 return true; // it would connect again with the certificate from before a renewal
             }
             return Loop.now() - created >= REDIAL_MILLIS && (distrusted || state == ConnectivityState.TRANSIENT_FAILURE);
         }
     }
 
-    Connections(Loop loop, Certificates certificates) {
+    Connections(Loop loop, @Nullable Certificates certificates) {
         this.loop = loop;
         this.certificates = certificates;
     }
@@ -160,7 +163,7 @@ final class Connections {
             }
 
             @Override
-            public void ended(Failure failure) {
+            public void ended(@Nullable Failure failure) {
                 done.accept(answer, failure == null && answer == null ? Failure.silent(way) : failure);
             }
         });

@@ -11,6 +11,7 @@ import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
 import java.util.function.ToLongFunction;
+import javax.annotation.concurrent.GuardedBy;
 import keelstate.v1.ClusterGrpc;
 import keelstate.v1.ClusterOuterClass.DeclareStateRequest;
 import keelstate.v1.ClusterOuterClass.DeclareStateResponse;
@@ -37,7 +38,8 @@ public final class Engine {
     private final Silence silence;
     /** The open calls other than reads and writes. */
     private final Set<CompletableFuture<?>> others = new HashSet<>();
-    /** Guarded by this, so that no task is queued behind the closing one. */
+    /** With the lock, no task is queued behind the closing one. */
+    @GuardedBy("this")
     private boolean closed;
 
     public Engine(Settings settings) {
@@ -54,8 +56,8 @@ public final class Engine {
         long deadline = deadline();
         return other(Operation.CONTROL, future -> network.calls.call(ClusterGrpc.getGetTopologyMethod(),
                 GetTopologyRequest.getDefaultInstance(), deadline, network.router::learn, (topology, failure) -> {
-                    ShardMap map = network.router.map();
                     if (failure == null) {
+                        ShardMap map = network.router.map();
                         future.complete(new ClusterInfo(map.cluster, map.incarnation, map.keyGroups()));
                     } else {
                         future.completeExceptionally(failure.with(Outcome.NOT_APPLIED).exception());

@@ -12,6 +12,7 @@ import java.security.cert.CertificateException;
 import java.util.Map;
 import java.util.Objects;
 import java.util.stream.Collectors;
+import javax.annotation.Nullable;
 import keelstate.v1.Common.ErrorDetail;
 
 /** Why an attempt failed. The reasons are those of docs/errors.md. */
@@ -49,7 +50,7 @@ record Failure(String reason, Outcome outcome, boolean retryable, String field, 
     }
 
     /** The end of a call's time; {@code why} is what kept it waiting, or null. */
-    static Failure expired(Failure why) {
+    static Failure expired(@Nullable Failure why) {
         if (why != null && (why.is("quota_exceeded") || why.isRate())) {
             return of("deadline", "a quota held the write back until the timeout passed: " + why.reason + ": "
                     + why.text);
@@ -65,7 +66,8 @@ record Failure(String reason, Outcome outcome, boolean retryable, String field, 
             default -> Outcome.UNKNOWN;
         };
         String hint = detail.getHint().isEmpty() ? remedy(detail.getReason()) : detail.getHint();
-        String text = detail.getMessage() + (detail.getMessage().contains(hint) ? "" : "; " + hint) + " (at " + way + ")";
+        String text = detail.getMessage() + (detail.getMessage().contains(hint) ? "" : "; " + hint)
+                + " (at " + way + ")";
         return new Failure(detail.getReason(), outcome, detail.getRetryable(), detail.getField(), text, detail.getLeaderHint(),
                 detail.getRetryAfterMs());
     }
@@ -138,7 +140,7 @@ record Failure(String reason, Outcome outcome, boolean retryable, String field, 
     }
 
     /** Picks the failure that best explains a wait. A redirect or a timeout must not hide an unreachable leader. */
-    Failure orBetter(Failure known) {
+    Failure orBetter(@Nullable Failure known) {
         return known != null && known.rank() > rank() ? known : this;
     }
 
@@ -178,6 +180,7 @@ record Failure(String reason, Outcome outcome, boolean retryable, String field, 
         };
     }
 
+    @Nullable
     private static ErrorDetail detailOf(Status status, Metadata trailers) {
         try {
             for (Any any : StatusProto.fromStatusAndTrailers(status, trailers).getDetailsList()) {
@@ -192,7 +195,8 @@ record Failure(String reason, Outcome outcome, boolean retryable, String field, 
     }
 
     /** Explains a handshake that cannot succeed; null for any other failure. */
-    private static String distrust(Throwable failure) {
+    @Nullable
+    private static String distrust(@Nullable Throwable failure) {
         for (Throwable t = failure; t != null; t = t.getCause()) {
             String message = String.valueOf(t.getMessage());
             if (t instanceof CertificateException) {

@@ -1,5 +1,7 @@
 package io.keelstate.client.internal;
 
+import static java.util.Objects.requireNonNull;
+
 import io.keelstate.client.Outcome;
 import io.keelstate.client.internal.Metrics.Operation;
 import io.keelstate.client.internal.Router.Route;
@@ -8,6 +10,7 @@ import java.util.ArrayList;
 import java.util.Iterator;
 import java.util.List;
 import java.util.Set;
+import javax.annotation.Nullable;
 import keelstate.v1.StateOuterClass.WriteRequest;
 import keelstate.v1.StateOuterClass.WriteResult;
 import org.slf4j.Logger;
@@ -40,6 +43,7 @@ final class Lane {
     /** From the first open part to the last one sent. A resolved part stays until those before it are resolved. */
     private final ArrayDeque<Part> window = new ArrayDeque<>();
     private final ArrayDeque<Part> backlog = new ArrayDeque<>();
+    @Nullable
     private Route route;
     private int inFlight;
     private long bytesInFlight;
@@ -64,6 +68,7 @@ final class Lane {
     }
 
     /** What holds the lane up. */
+    @Nullable
     Failure why() {
         return pacer.why() != null || route == null ? pacer.why() : pacer.silence(route);
     }
@@ -87,7 +92,7 @@ final class Lane {
 
     /** Takes the requests back from a node that keeps them without an answer. */
     void tick(long now) {
-        if (inFlight > 0 && pacer.overdue(route, progress, now)) {
+        if (inFlight > 0 && route != null && pacer.overdue(route, progress, now)) {
             LOG.warn("{} gave no answer to {} writes for shard {} in time; trying again",
                     route.way(), inFlight, shard.id());
             window.forEach(this::abandon);
@@ -161,7 +166,7 @@ final class Lane {
             route = network.router.route(shard.lo());
             progress = Loop.now();
         }
-        Route to = route;
+        Route to = requireNonNull(route);
         if (!to.dialable()) {
             pacer.failed(to, to.unreachable());
             broken = true;
@@ -175,7 +180,8 @@ final class Lane {
                 .setAtomic(part.call.atomic);
         part.ops.forEach(op -> request.addMutations(op.wire()));
         part.call.checks.forEach(check -> request.addPreconditions(check.wire()));
-        part.ticket = network.write(to.way(), part.bytes, request, (result, failure) -> answer(part, to, result, failure));
+        part.ticket = network.write(to.way(), part.bytes, request,
+                (result, failure) -> answer(part, to, result, failure));
         inFlight++;
         bytesInFlight += part.bytes;
     }
@@ -197,7 +203,7 @@ final class Lane {
         bytesInFlight -= part.bytes;
     }
 
-    private void answer(Part part, Route from, WriteResult result, Failure streamFailure) {
+    private void answer(Part part, Route from, @Nullable WriteResult result, Failure streamFailure) {
         landed(part);
         progress = Loop.now();
         if (result == null) {

@@ -5,6 +5,7 @@ import java.util.concurrent.Future;
 import java.util.concurrent.ScheduledThreadPoolExecutor;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
+import javax.annotation.Nullable;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 
@@ -14,6 +15,7 @@ final class Loop implements Executor {
     private static final long ORIGIN = System.nanoTime();
 
     private final ScheduledThreadPoolExecutor executor;
+    @Nullable
     private volatile Thread thread;
 
     Loop() {

@@ -25,6 +25,7 @@ final class Pacer {
     /** The refusal for load or a quota since the last pause. */
     @Nullable
     private Failure overload;
+    @Nullable
     private Failure why;
 
     Pacer(Network network, Operation operation) {
@@ -41,6 +42,7 @@ final class Pacer {
     }
 
     /** What holds the shard's requests up, or null. */
+    @Nullable
     Failure why() {
         return why;
     }

@@ -1,10 +1,13 @@
 package io.keelstate.client.internal;
 
+import static java.util.Objects.requireNonNull;
+
 import io.keelstate.client.Outcome;
 import java.util.ArrayList;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import javax.annotation.Nullable;
 
 /** One request to one shard under one number of the session. */
 final class Part {
@@ -17,8 +20,10 @@ final class Part {
     int hi;
     int bytes = 128;
     long number;
+    @Nullable
     Lane lane;
     /** The attempt in flight, or null. */
+    @Nullable
     Pipe.Ticket ticket;
     boolean resolved;
     /** An attempt that is no longer in flight may have been applied. */
@@ -32,6 +37,11 @@ final class Part {
 
     Part(WriteCall call) {
         this.call = call;
+    }
+
+    /** A part has a lane from when it is numbered. */
+    Lane lane() {
+        return requireNonNull(lane);
     }
 
     boolean fits(Op op) {

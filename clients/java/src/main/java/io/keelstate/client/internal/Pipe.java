@@ -13,6 +13,7 @@ import java.util.function.BiConsumer;
 import java.util.function.Function;
 import java.util.function.LongFunction;
 import java.util.function.ToLongFunction;
+import javax.annotation.Nullable;
 
 /**
  * Pipelines requests Q and answers A over one stream of batches to one node. What waits together shares a message.
@@ -25,6 +26,7 @@ final class Pipe<Q, A, QB, AB> {
     private final Wire<Q, A, QB, AB> wire;
     private final ArrayDeque<Exchange> queue = new ArrayDeque<>();
     private final Map<Long, Exchange> pending = new HashMap<>();
+    @Nullable
     private ClientCall<QB, AB> call;
     private long lastTag;
     private boolean flushing;
@@ -120,7 +122,7 @@ final class Pipe<Q, A, QB, AB> {
             }
 
             @Override
-            public void ended(Failure failure) {
+            public void ended(@Nullable Failure failure) {
                 fail(failure != null ? failure : Failure.unavailable(way, "the node ended the stream"));
             }
         });

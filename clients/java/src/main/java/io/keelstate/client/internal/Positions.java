@@ -4,6 +4,7 @@ import io.keelstate.client.internal.Router.Route;
 import java.util.Comparator;
 import java.util.HashMap;
 import java.util.Map;
+import javax.annotation.Nullable;
 import keelstate.v1.Common.Token;
 
 /**
@@ -20,6 +21,7 @@ final class Positions {
     }
 
     /** Gives null if the shard has given none in the route's incarnation. */
+    @Nullable
     Token of(Route route) {
         Token token = newest.get(route.shard().id());
         return token != null && token.getIncarnation() == route.incarnation() ? token : null;

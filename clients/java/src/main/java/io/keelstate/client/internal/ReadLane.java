@@ -1,10 +1,13 @@
 package io.keelstate.client.internal;
 
+import static java.util.Objects.requireNonNull;
+
 import io.keelstate.client.internal.Metrics.Operation;
 import io.keelstate.client.internal.Router.Route;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.List;
+import javax.annotation.Nullable;
 import keelstate.v1.Common.Token;
 import keelstate.v1.StateOuterClass.Answer;
 import keelstate.v1.StateOuterClass.ReadRequest;
@@ -32,8 +35,14 @@ final class ReadLane {
     private static final class Request {
         final List<Read> reads = new ArrayList<>();
         final long started = Loop.now();
-        Route route;
+        final Route route;
+        /** Null until it is in flight. */
+        @Nullable
         Pipe.Ticket ticket;
+
+        Request(Route route) {
+            this.route = route;
+        }
     }
 
     ReadLane(Network network, Shard shard) {
@@ -73,7 +82,7 @@ final class ReadLane {
     void tick(long now) {
         for (Request request : List.copyOf(flying)) {
             if (pacer.overdue(request.route, request.started, now)) {
-                request.ticket.drop();
+                requireNonNull(request.ticket).drop();
                 flying.remove(request);
                 retry(request, Failure.silent(request.route.way()));
             } else {
@@ -88,7 +97,7 @@ final class ReadLane {
     List<Read> end() {
         List<Read> open = new ArrayList<>();
         for (Request request : flying) {
-            request.ticket.drop();
+            requireNonNull(request.ticket).drop();
             open.addAll(request.reads);
         }
         open.addAll(waiting);
@@ -97,7 +106,7 @@ final class ReadLane {
         return open;
     }
 
-    private static boolean expire(Read read, long now, Failure why) {
+    private static boolean expire(Read read, long now, @Nullable Failure why) {
         if (read.deadline <= now && !read.future.isDone()) {
             read.fail(Failure.expired(why));
         }
@@ -113,7 +122,8 @@ final class ReadLane {
     }
 
     private void send() {
-        Request request = new Request();
+        Route route = network.router.route(shard.lo());
+        Request request = new Request(route);
         ReadRequest.Builder wire = ReadRequest.newBuilder();
         int bytes = 64;
         int answers = 0;
@@ -130,8 +140,6 @@ final class ReadLane {
             request.reads.add(waiting.remove());
             wire.addQueries(next.query);
         }
-        Route route = network.router.route(shard.lo());
-        request.route = route;
         if (!route.dialable()) {
             retry(request, route.unreachable());
             return;
@@ -146,7 +154,7 @@ final class ReadLane {
         request.ticket = network.read(route.way(), bytes, wire, (result, failure) -> answer(request, result, failure));
     }
 
-    private void answer(Request request, ReadResult result, Failure streamFailure) {
+    private void answer(Request request, @Nullable ReadResult result, Failure streamFailure) {
         flying.remove(request);
         if (result == null) {
             failed(request, streamFailure, true);

@@ -3,11 +3,14 @@ package io.keelstate.client.internal;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import javax.annotation.concurrent.GuardedBy;
 
 /** Counts the bytes of writes that the client still holds. Any thread may use it. */
 final class Room {
     private final long limit;
+    @GuardedBy("this")
     private final List<CompletableFuture<Void>> waiters = new ArrayList<>();
+    @GuardedBy("this")
     private long held;
 
     Room(long limit) {

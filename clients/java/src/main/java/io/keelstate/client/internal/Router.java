@@ -1,5 +1,7 @@
 package io.keelstate.client.internal;
 
+import static java.util.Objects.requireNonNull;
+
 import io.grpc.CallOptions;
 import io.grpc.ClientCall;
 import io.keelstate.client.Outcome;
@@ -27,6 +29,7 @@ final class Router {
     private final ArrayDeque<Waiter> waiters = new ArrayDeque<>();
     private final Map<Long, String> leaders = new HashMap<>();
     private final Map<Long, Integer> turns = new HashMap<>();
+    @Nullable
     private ShardMap map;
     private Map<Long, Shard> lastHints = Map.of();
     private boolean fetching;
@@ -63,9 +66,9 @@ final class Router {
         this.onChange = onChange;
     }
 
-    /** Null until {@link #ready} has succeeded. */
+    /** Call it only after {@link #ready} has succeeded. */
     ShardMap map() {
-        return map;
+        return requireNonNull(map);
     }
 
     /** Calls back with null once there is a shard map, or with the reason why there is none. */
@@ -96,6 +99,7 @@ final class Router {
     }
 
     /** Takes a topology in, or says why not. An older one only gives leader hints. */
+    @Nullable
     Failure learn(Topology topology) {
         ShardMap next = new ShardMap(topology);
         if (map != null && !map.cluster.equals(next.cluster)) {
@@ -136,12 +140,12 @@ final class Router {
 
     /** Picks the believed leader of a key group's shard, or else its replicas in turn. */
     Route route(int group) {
-        Shard shard = map.ofGroup(group);
+        Shard shard = map().ofGroup(group);
         String node = leaders.getOrDefault(shard.id(), "");
-        if (!map.addresses.containsKey(node) && !shard.replicas().isEmpty()) {
+        if (!map().addresses.containsKey(node) && !shard.replicas().isEmpty()) {
             node = shard.replicas().get(Math.floorMod(turns.merge(shard.id(), 1, Integer::sum), shard.replicas().size()));
         }
-        return new Route(shard, map.incarnation, node, ways.to(node));
+        return new Route(shard, map().incarnation, node, ways.to(node));
     }
 
     void answered(Route route) {
@@ -210,7 +214,7 @@ final class Router {
         release(null);
     }
 
-    private void release(Failure failure) {
+    private void release(@Nullable Failure failure) {
         List<Waiter> all = List.copyOf(waiters);
         waiters.clear();
         all.forEach(waiter -> waiter.then().accept(failure));
@@ -229,7 +233,7 @@ final class Router {
                     }
 
                     @Override
-                    public void ended(Failure failure) {
+                    public void ended(@Nullable Failure failure) {
                         loop.after(REWATCH_MILLIS, () -> watch(turn + 1));
                     }
                 });

@@ -1,5 +1,7 @@
 package io.keelstate.client.internal;
 
+import static java.util.Objects.requireNonNull;
+
 import io.grpc.CallOptions;
 import io.grpc.ClientCall;
 import io.keelstate.client.Outcome;
@@ -10,6 +12,7 @@ import java.util.List;
 import java.util.OptionalInt;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
+import javax.annotation.Nullable;
 import keelstate.v1.Common.Range;
 import keelstate.v1.StateGrpc;
 import keelstate.v1.StateOuterClass.ScanItem;
@@ -76,7 +79,8 @@ final class Scan {
             wire.setRange(Range.newBuilder().setLo(group).setHi(group + 1));
         }
         Stream stream = new Stream(route);
-        stream.call = network.connections.ask(route.way(), StateGrpc.getScanMethod(), wire.build(), CallOptions.DEFAULT, stream);
+        stream.call = network.connections.ask(route.way(), StateGrpc.getScanMethod(), wire.build(),
+                CallOptions.DEFAULT, stream);
         stream.awaitPage(Math.min(Limits.ATTEMPT_MILLIS, deadline - Loop.now()));
     }
 
@@ -100,7 +104,9 @@ final class Scan {
     private final class Stream implements Connections.Listener<ScanPage> {
         private final Route route;
         private final List<ScanItem> got = new ArrayList<>();
+        @Nullable
         private ClientCall<ScanRequest, ScanPage> call;
+        @Nullable
         private Future<?> timer;
         private boolean silent;
 
@@ -111,21 +117,21 @@ final class Scan {
         void awaitPage(long millis) {
             timer = network.loop.after(millis, () -> {
                 silent = true;
-                call.cancel("no page in time", null);
+                requireNonNull(call).cancel("no page in time", null);
             });
         }
 
         @Override
         public void message(ScanPage page) {
-            timer.cancel(false);
+            requireNonNull(timer).cancel(false);
             awaitPage(pageMillis);
             network.router.sawBarrier(page.getToken().getBarrier());
             got.addAll(page.getItemsList());
         }
 
         @Override
-        public void ended(Failure failure) {
-            timer.cancel(false);
+        public void ended(@Nullable Failure failure) {
+            requireNonNull(timer).cancel(false);
             if (failure != null) {
                 failed(route, silent ? Failure.silent(route.way()) : failure);
                 return;

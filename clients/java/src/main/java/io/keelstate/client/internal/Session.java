@@ -7,6 +7,7 @@ import java.util.Iterator;
 import java.util.List;
 import java.util.Map;
 import java.util.function.Consumer;
+import javax.annotation.Nullable;
 import keelstate.v1.ClusterGrpc;
 import keelstate.v1.ClusterOuterClass.KeepAliveSessionRequest;
 import org.slf4j.Logger;
@@ -59,7 +60,7 @@ final class Session {
     }
 
     /** Makes the result of a part final; null is a success. */
-    void resolve(Part part, Failure failure) {
+    void resolve(Part part, @Nullable Failure failure) {
         if (part.resolved) {
             return;
         }
@@ -91,7 +92,7 @@ final class Session {
         moved.sort(Comparator.comparingLong(part -> part.number));
         for (Part part : moved) {
             Lane lane = lane(map.ofGroup(part.lo));
-            lane.throttling.inherit(part.lane.throttling);
+            lane.throttling.inherit(part.lane().throttling);
             lane.add(part);
         }
         lanes.values().forEach(Lane::advance);

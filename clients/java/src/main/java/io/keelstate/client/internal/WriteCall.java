@@ -6,6 +6,7 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
+import javax.annotation.Nullable;
 
 /** One call of write, and what is known about its parts. */
 final class WriteCall {
@@ -21,6 +22,7 @@ final class WriteCall {
     final long bytes;
     /** The parts that are not resolved. */
     final List<Part> open = new ArrayList<>(2);
+    @Nullable
     private Failure failure;
     private boolean touched;
 
@@ -66,7 +68,7 @@ final class WriteCall {
     }
 
     /** Takes in the result of a part; null is a success. */
-    void note(Failure result) {
+    void note(@Nullable Failure result) {
         touched |= result == null || result.outcome() != Outcome.NOT_APPLIED;
         if (result != null && (failure == null || result.is("rolled_back") || result.is("session_ended") && !failure.is("rolled_back"))) {
             failure = result;
@@ -74,6 +76,7 @@ final class WriteCall {
     }
 
     /** The result of the whole call, which is "not applied" only if no part may have been. */
+    @Nullable
     Failure result() {
         if (failure != null && touched && failure.outcome() == Outcome.NOT_APPLIED) {
             return failure.with(Outcome.UNKNOWN).adding("other parts of the write may have been applied");

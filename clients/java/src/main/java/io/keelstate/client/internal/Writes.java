@@ -1,11 +1,14 @@
 package io.keelstate.client.internal;
 
+import static java.util.Objects.requireNonNull;
+
 import io.keelstate.client.Outcome;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Set;
+import javax.annotation.Nullable;
 import keelstate.v1.ClusterGrpc;
 import keelstate.v1.ClusterOuterClass.CloseSessionRequest;
 import keelstate.v1.ClusterOuterClass.GetTopologyRequest;
@@ -24,6 +27,7 @@ final class Writes {
     /** Calls whose session has ended. The next session tells whether a rollback was the cause. */
     private final ArrayDeque<WriteCall> unexplained = new ArrayDeque<>();
     private volatile Era era = new Era();
+    @Nullable
     private Session session;
     private boolean opening;
     private boolean closed;
@@ -79,7 +83,7 @@ final class Writes {
             if (call.deadline > now) {
                 break;
             }
-            if (!call.open.stream().allMatch(part -> part.lane.throttling.excuses(now))) {
+            if (!call.open.stream().allMatch(part -> part.lane().throttling.excuses(now))) {
                 expired.add(call);
             }
         }
@@ -110,7 +114,7 @@ final class Writes {
         }
         while (!unexplained.isEmpty()) {
             WriteCall call = unexplained.remove();
-            Failure ended = call.result();
+            Failure ended = requireNonNull(call.result());
             complete(call, call.era.before(session.incarnation) ? Era.undone(session.incarnation).with(ended.outcome()) : ended);
         }
         while (!waiting.isEmpty()) {
@@ -133,7 +137,8 @@ final class Writes {
         long deadline = Loop.now() + settings.timeoutMillis();
         OpenSessionRequest request = OpenSessionRequest.newBuilder().setLeaseMs(settings.leaseMillis()).build();
         // A session whose answer is lost runs out by its lease.
-        network.call(ClusterGrpc.getOpenSessionMethod(), request, deadline, network.metrics.follow((opened, failure) -> {
+        var method = ClusterGrpc.getOpenSessionMethod();
+        network.call(method, request, deadline, network.metrics.follow((opened, failure) -> {
             if (failure != null) {
                 notOpened(failure);
                 return;
@@ -176,9 +181,9 @@ final class Writes {
     /** Withdraws the parts that no attempt can have applied. The others keep their place in the order until they are resolved. */
     private void expire(WriteCall call) {
         for (Part part : List.copyOf(call.open)) {
-            Failure failure = Failure.expired(part.lane.why()).with(part.outcome());
+            Failure failure = Failure.expired(part.lane().why()).with(part.outcome());
             if (failure.outcome() == Outcome.NOT_APPLIED) {
-                part.lane.withdraw(part, failure);
+                part.lane().withdraw(part, failure);
             } else {
                 call.note(failure);
             }
@@ -207,7 +212,7 @@ final class Writes {
         complete(call, failure.with(Outcome.NOT_APPLIED));
     }
 
-    private void complete(WriteCall call, Failure failure) {
+    private void complete(WriteCall call, @Nullable Failure failure) {
         if (failure == null) {
             call.future.complete(null);
             return;

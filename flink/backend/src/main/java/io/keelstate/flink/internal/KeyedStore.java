@@ -32,6 +32,7 @@ import java.util.concurrent.RunnableFuture;
 import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.TimeUnit;
 import javax.annotation.Nullable;
+import javax.annotation.concurrent.GuardedBy;
 import org.apache.flink.api.common.state.StateDescriptor;
 import org.apache.flink.api.common.state.StateTtlConfig;
 import org.apache.flink.api.common.typeutils.TypeSerializer;
@@ -74,6 +75,7 @@ public final class KeyedStore<K> implements AutoCloseable {
     private final ClassLoader classLoader;
     /** The snapshots in progress. Flink's own registry is closed when the restore ends. */
     private final CloseableRegistry snapshots = new CloseableRegistry();
+    @GuardedBy("this")
     private final List<ScheduledExecutorService> threads = new ArrayList<>();
 
     // Set while the store is opened.
@@ -109,6 +111,7 @@ public final class KeyedStore<K> implements AutoCloseable {
         }
     }
 
+    @Initializer
     private void open() throws IOException, StateMigrationException {
         requireFileSystem();
         MemoryPool pool = SlotMemory.poolOf(task.getEnv(), task.getManagedMemoryFraction(), settings);
@@ -159,6 +162,7 @@ public final class KeyedStore<K> implements AutoCloseable {
         }
     }
 
+    @Initializer
     private void declare(Placement placement) {
         try (Connection connection = Connection.to(settings.target(), settings.keyspace())) {
             CompletableFuture<Application> state = Application.declare(connection, settings.keyspace(), settings.application());

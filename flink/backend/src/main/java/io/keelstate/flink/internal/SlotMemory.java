@@ -5,6 +5,7 @@ import io.keelstate.flink.internal.cache.MemoryPool;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.WeakHashMap;
+import javax.annotation.concurrent.GuardedBy;
 import org.apache.flink.configuration.IllegalConfigurationException;
 import org.apache.flink.configuration.MemorySize;
 import org.apache.flink.configuration.TaskManagerOptions;
@@ -17,6 +18,7 @@ final class SlotMemory {
     private static final double DEFAULT_HEAP_SHARE = 0.4;
 
     /** By the slot's memory manager, then by size. */
+    @GuardedBy("SlotMemory.class")
     private static final Map<MemoryManager, Map<Long, MemoryPool>> POOLS = new WeakHashMap<>();
 
     private SlotMemory() {}

@@ -1,5 +1,7 @@
 package io.keelstate.flink.reader;
 
+import static java.util.Objects.requireNonNull;
+
 import io.keelstate.client.KeelException;
 import io.keelstate.flink.internal.cache.RowKeys;
 import io.keelstate.flink.internal.cache.StoreException;
@@ -19,6 +21,7 @@ import java.util.TreeSet;
 import java.util.function.Supplier;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
+import javax.annotation.Nullable;
 import org.apache.flink.api.java.tuple.Tuple2;
 import org.apache.flink.runtime.state.VoidNamespace;
 import org.apache.flink.util.ExceptionUtils;
@@ -32,11 +35,12 @@ import org.apache.flink.util.ExceptionUtils;
  */
 public final class CheckpointedState implements AutoCloseable {
     /** What a state has for one key and namespace. */
-    public record Entry<K, V>(K key, Object namespace, V value) {}
+    public record Entry<K, V>(K key, Object namespace, @Nullable V value) {}
 
     private final long id;
     private final Parts parts;
     private final Map<Schema, StoredState> states = new IdentityHashMap<>();
+    @Nullable
     private final Cells<Object> cells;
 
     CheckpointedState(long id, Parts parts) throws IOException {
@@ -69,24 +73,26 @@ public final class CheckpointedState implements AutoCloseable {
     }
 
     /** The value of a key outside any window, or null. */
+    @Nullable
     public <V> V get(String state, Object key) {
         return get(state, key, VoidNamespace.INSTANCE);
     }
 
     /** The value of a key in a namespace, such as a window, or null. */
     @SuppressWarnings("unchecked")
+    @Nullable
     public <V> V get(String state, Object key, Object namespace) {
         requireState(state);
         fitting("key", key, () -> {
-            cells.select(key);
+            cells().select(key);
             return null;
         });
-        StoredState stored = stored(state, cells.group());
+        StoredState stored = stored(state, cells().group());
         if (stored == null) {
             return null;
         }
-        byte[] cell = fitting("namespace", namespace, () -> cells.cell(stored.table, namespace, stored.namespaces));
-        StoredRows rows = rows(cells.group(), cell);
+        byte[] cell = fitting("namespace", namespace, () -> cells().cell(stored.table, namespace, stored.namespaces));
+        StoredRows rows = rows(cells().group(), cell);
         return (V) reading(() -> rows.peek() == null ? null : stored.take(rows));
     }
 
@@ -95,11 +101,14 @@ public final class CheckpointedState implements AutoCloseable {
         requireState(state);
         Supplier<Entry<K, V>> next = new Supplier<>() {
             private int group = -1;
+            @Nullable
             private StoredState stored;
+            @Nullable
             private StoredRows rows;
 
             @Override
             @SuppressWarnings("unchecked")
+            @Nullable
             public Entry<K, V> get() {
                 while (rows == null || rows.peek() == null) {
                     if (group + 1 == parts.maxParallelism) {
@@ -108,11 +117,16 @@ public final class CheckpointedState implements AutoCloseable {
                     stored = stored(state, ++group);
                     rows = stored == null ? null : rows(group, stored.table.prefix());
                 }
-                Tuple2<Object, Object> cell = cells.parse(rows.peek().key(), stored.namespaces);
+                Tuple2<Object, Object> cell = cells().parse(rows.nextKey(), requireNonNull(stored).namespaces);
                 return new Entry<>((K) cell.f0, cell.f1, (V) stored.take(rows));
             }
         };
         return Stream.generate(() -> reading(next)).takeWhile(Objects::nonNull);
+    }
+
+    /** A checkpoint that has any state has them. */
+    private Cells<Object> cells() {
+        return requireNonNull(cells);
     }
 
     private void requireState(String name) {
@@ -131,6 +145,7 @@ public final class CheckpointedState implements AutoCloseable {
     }
 
     /** Returns null if the key group's subtask has not used the state. */
+    @Nullable
     private StoredState stored(String name, int group) {
         Manifest manifest = parts.of(group);
         Schema schema = manifest == null ? null

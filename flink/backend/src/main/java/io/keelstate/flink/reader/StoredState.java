@@ -1,5 +1,7 @@
 package io.keelstate.flink.reader;
 
+import static java.util.Objects.requireNonNull;
+
 import io.keelstate.client.Row;
 import io.keelstate.flink.internal.cache.RowKeys;
 import io.keelstate.flink.internal.snapshot.StoredRows;
@@ -10,6 +12,7 @@ import io.keelstate.flink.internal.state.Table;
 import java.io.IOException;
 import java.util.LinkedHashMap;
 import java.util.Map;
+import javax.annotation.Nullable;
 import org.apache.flink.api.common.typeutils.TypeSerializer;
 import org.apache.flink.api.common.typeutils.base.MapSerializer;
 import org.apache.flink.runtime.state.RegisteredKeyValueStateBackendMetaInfo;
@@ -20,6 +23,7 @@ final class StoredState {
     final Table table;
     final TypeSerializer<Object> namespaces;
     private final Codec<?> values;
+    @Nullable
     private final Codec<?> userKeys;
 
     StoredState(Schema schema, ClassLoader classLoader) throws IOException {
@@ -32,22 +36,26 @@ final class StoredState {
     }
 
     /** Takes the rows of the next cell, and returns its value, list or map. */
+    @Nullable
     Object take(StoredRows rows) {
         if (table.kind() == Kind.VALUE) {
             return withoutTtl(values.read(rows.take().value(), 0));
         } else if (table.kind() == Kind.LIST) {
-            return values.readList(rows.takeList().value()).stream().map(StoredState::withoutTtl).toList();
+            return requireNonNull(values.readList(rows.takeList().value())).stream()
+                    .map(StoredState::withoutTtl).toList();
         }
-        byte[] cell = RowKeys.cellOf(rows.peek().key());
+        byte[] cell = RowKeys.cellOf(rows.nextKey());
         Map<Object, Object> map = new LinkedHashMap<>();
-        while (rows.peek() != null && RowKeys.startsWith(rows.peek().key(), cell)) {
+        while (rows.peek() != null && RowKeys.startsWith(rows.nextKey(), cell)) {
             Row entry = rows.take();
-            map.put(userKeys.read(entry.key(), cell.length), withoutTtl(values.readMapValue(entry.value())));
+            map.put(requireNonNull(userKeys).read(entry.key(), cell.length),
+                    withoutTtl(values.readMapValue(entry.value())));
         }
         return map;
     }
 
-    private static Object withoutTtl(Object stored) {
+    @Nullable
+    private static Object withoutTtl(@Nullable Object stored) {
         return stored instanceof TtlValue<?> timed ? timed.getUserValue() : stored;
     }
 }

@@ -1,5 +1,7 @@
 package io.keelstate.flink.internal.async;
 
+import static java.util.Objects.requireNonNull;
+
 import io.keelstate.flink.internal.KeyedStore;
 import io.keelstate.flink.internal.sync.KeyedBackend;
 import io.keelstate.flink.internal.sync.KeyedMap;
@@ -110,7 +112,7 @@ public final class AsyncBackend<K> implements AsyncKeyedStateBackend<K> {
             synchronous.enableTimeToLive(ttl);
         }
         Object state = backend.getOrCreateKeyedState(namespaces, synchronous);
-        KeyedState<K, ?, ?> stored = backend.stored(descriptor.getStateId());
+        KeyedState<K, ?, ?> stored = requireNonNull(backend.stored(descriptor.getStateId()));
         Calls calls = new Calls(order, stored);
         TypeSerializer values = descriptor.getSerializer();
         return switch (descriptor.getType()) {
@@ -187,7 +189,7 @@ public final class AsyncBackend<K> implements AsyncKeyedStateBackend<K> {
      */
     private void endWaiting() {
         try {
-            loader.mailbox().execute(() -> {
+            requireNonNull(loader.mailbox()).execute(() -> {
                 endWaiting();
                 throw new CancelTaskException("The Keelstate state backend is closed.");
             }, "end the wait for Keelstate");

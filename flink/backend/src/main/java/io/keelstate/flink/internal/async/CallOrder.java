@@ -1,5 +1,7 @@
 package io.keelstate.flink.internal.async;
 
+import static java.util.Objects.requireNonNull;
+
 import io.keelstate.flink.internal.cache.Cache;
 import io.keelstate.flink.internal.cache.Range;
 import io.keelstate.flink.internal.sync.KeyedBackend;
@@ -156,7 +158,7 @@ final class CallOrder<K> {
         if (isCaughtUp()) {
             action.run();
         } else {
-            current.steps.add(new Step(null, action));
+            requireNonNull(current).steps.add(new Step(null, action));
         }
     }
 
@@ -169,7 +171,7 @@ final class CallOrder<K> {
     void catchUp() {
         select();
         if (!isCaughtUp()) {
-            run(current, true);
+            run(requireNonNull(current), true);
         }
     }
 
@@ -190,7 +192,7 @@ final class CallOrder<K> {
 
     private <T> Answer<T> queue(@Nullable Range missing, Supplier<StateFuture<T>> action) {
         if (current == null) {
-            current = new Waiting(selected);
+            current = new Waiting(requireNonNull(selected));
             selected.retain();
             waiting.put(selected.getKey(), current);
         }

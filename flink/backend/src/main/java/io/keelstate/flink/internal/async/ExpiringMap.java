@@ -1,5 +1,7 @@
 package io.keelstate.flink.internal.async;
 
+import static java.util.Objects.requireNonNull;
+
 import io.keelstate.flink.internal.sync.KeyedMap;
 import io.keelstate.flink.internal.sync.StoredEntry;
 import java.util.AbstractMap;
@@ -120,7 +122,7 @@ final class ExpiringMap<K, N, U, V> extends AsyncMap<K, N, U, V> {
             if (!hasNext()) {
                 throw new NoSuchElementException();
             }
-            StoredEntry<U, TtlValue<V>> row = ahead;
+            StoredEntry<U, TtlValue<V>> row = requireNonNull(ahead);
             taken = row;
             ahead = null;
             V value = row.getValue() == null ? null : row.getValue().getUserValue();

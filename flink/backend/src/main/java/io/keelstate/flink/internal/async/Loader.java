@@ -1,5 +1,7 @@
 package io.keelstate.flink.internal.async;
 
+import static java.util.Objects.requireNonNull;
+
 import io.keelstate.flink.internal.cache.Cache;
 import io.keelstate.flink.internal.cache.Range;
 import io.keelstate.flink.internal.cache.StoreException;
@@ -84,16 +86,20 @@ final class Loader<K> implements StateExecutor {
 
     @Nullable
     RecordContext<K> context() {
-        return controller.getCurrentContext();
+        return controller().getCurrentContext();
+    }
+
+    private StateExecutionController<K> controller() {
+        return requireNonNull(controller, "The backend is not set up.");
     }
 
     void inContext(RecordContext<K> context, Runnable action) {
         RecordContext<K> before = context();
-        controller.setCurrentContext(context);
+        controller().setCurrentContext(context);
         try {
             action.run();
         } finally {
-            controller.setCurrentContext(before);
+            controller().setCurrentContext(before);
         }
     }
 
@@ -105,8 +111,8 @@ final class Loader<K> implements StateExecutor {
     /** Lets records continue until the condition holds and no other record can. */
     void await(Supplier<Boolean> condition) {
         do {
-            controller.waitUntil(condition);
-        } while (mailbox().tryYield());
+            controller().waitUntil(condition);
+        } while (controller().getMailboxExecutor().tryYield());
     }
 
     @SuppressWarnings("unchecked")
@@ -114,23 +120,23 @@ final class Loader<K> implements StateExecutor {
         filling.add(reader);
         if (filling.size() == 1) {
             if (anchor == null) {
-                anchor = controller.buildContext(null, (K) new Object());
+                anchor = controller().buildContext(null, (K) new Object());
                 anchor.retain();
             }
             linger(started);
-            inContext(anchor, () -> controller.handleRequest(null, StateRequestType.CUSTOMIZED, false, null, true));
+            inContext(anchor, () -> controller().handleRequest(null, StateRequestType.CUSTOMIZED, false, null, true));
         }
         if (filling.size() >= batchSize) {
-            controller.triggerIfNeeded(true);
+            controller().triggerIfNeeded(true);
         }
     }
 
     private void linger(long batch) {
-        clock.schedule(() -> mailbox().execute(() -> {
+        clock.schedule(() -> controller().getMailboxExecutor().execute(() -> {
             if (started == batch && fullyLoaded()) {
                 linger(batch);
             } else if (started == batch) {
-                controller.triggerIfNeeded(true);
+                controller().triggerIfNeeded(true);
             }
         }, "start a batch of reads from Keelstate"), LINGER_MS, TimeUnit.MILLISECONDS);
     }
@@ -155,7 +161,7 @@ final class Loader<K> implements StateExecutor {
         request.thenAccept(nothing -> {
             underWay--;
             readers.forEach(Reader::loaded);
-            releaseAnchor(controller.getInFlightRecordNum());
+            releaseAnchor(controller().getInFlightRecordNum());
         });
         return cache.load(ranges).whenComplete((nothing, failure) -> {
             if (failure == null) {
@@ -169,12 +175,12 @@ final class Loader<K> implements StateExecutor {
 
     /** Records that were held back continue as mail, one per key at a time. The anchor stays while they do. */
     private void releaseAnchor(int inFlight) {
-        mailbox().execute(() -> {
+        controller().getMailboxExecutor().execute(() -> {
             if (anchor == null || underWay > 0 || !filling.isEmpty()) {
                 return;
             }
-            if (controller.getInFlightRecordNum() < inFlight) {
-                releaseAnchor(controller.getInFlightRecordNum());
+            if (controller().getInFlightRecordNum() < inFlight) {
+                releaseAnchor(controller().getInFlightRecordNum());
             } else {
                 RecordContext<K> last = anchor;
                 anchor = null;

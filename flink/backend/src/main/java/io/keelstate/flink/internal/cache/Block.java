@@ -1,11 +1,14 @@
 package io.keelstate.flink.internal.cache;
 
+import static java.util.Objects.requireNonNull;
+
 import io.keelstate.client.Row;
 import java.lang.invoke.MethodHandles;
 import java.lang.invoke.VarHandle;
 import java.nio.ByteOrder;
 import java.util.Arrays;
 import java.util.List;
+import javax.annotation.Nullable;
 
 /** All rows of a key range, packed into one array so that a row costs no object. */
 final class Block {
@@ -37,8 +40,8 @@ final class Block {
     int dirtyBytes;
 
     // The cache's bookkeeping.
-    Block older;
-    Block newer;
+    Block older = this;
+    Block newer = this;
     boolean referenced;
     /** See {@link Eviction}. A read and a write in a row are one use. */
     boolean onTrial;
@@ -74,12 +77,12 @@ final class Block {
             offsets = new int[rows.size()];
         }
         for (Row row : rows) {
-            offsets[count++] = store(STORED, row.key(), row.value());
+            offsets[count++] = store(STORED, row.key(), requireNonNull(row.value()));
         }
     }
 
     static int sizeOf(Row row) {
-        return HEADER + row.key().length + row.value().length;
+        return HEADER + row.key().length + requireNonNull(row.value()).length;
     }
 
     int footprint() {
@@ -135,6 +138,7 @@ final class Block {
     }
 
     /** Null for a deleted row. */
+    @Nullable
     byte[] value(int index) {
         int at = offsets[index];
         int start = at + HEADER + keyLength(at);
@@ -161,7 +165,7 @@ final class Block {
      * @param index what {@link #find} returns for the key
      * @param blind the block was made for this write, so the store may have the key
      */
-    void put(int index, byte[] key, byte[] value, boolean blind) {
+    void put(int index, byte[] key, @Nullable byte[] value, boolean blind) {
         int flags = DIRTY | (value == null ? DELETED : 0) | (blind ? STORED : 0);
         if (index >= 0) {
             if (value == null ? isDeleted(index) : overwrite(index, value)) {

@@ -1,5 +1,7 @@
 package io.keelstate.flink.internal.cache;
 
+import static java.util.Objects.requireNonNull;
+
 import io.keelstate.client.Row;
 import java.util.ArrayList;
 import java.util.Comparator;
@@ -8,6 +10,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.TreeMap;
+import javax.annotation.Nullable;
 
 /** The blocks of all key groups: their bounds, their memory, and which one to evict. */
 final class Blocks {
@@ -71,7 +74,7 @@ final class Blocks {
     }
 
     /** Writes a row as {@link Block#put} does, and keeps the block's size within bounds. */
-    void put(Block block, int index, byte[] key, byte[] value, boolean blind) {
+    void put(Block block, int index, byte[] key, @Nullable byte[] value, boolean blind) {
         boolean appended = -index - 1 == block.count();
         block.put(index, key, value, blind);
         if (block.liveBytes() > Block.MAX_BYTES && block.count() > 1) {
@@ -126,7 +129,7 @@ final class Blocks {
             at = block.hi;
         }
         for (byte[] lo : added) {
-            coalesce(group.covering(lo));
+            coalesce(requireNonNull(group.covering(lo)));
         }
     }
 
@@ -193,7 +196,7 @@ final class Blocks {
 
     /** Notes a cell that has rows outside the cache. A filter that is full is given up. */
     void remember(Group group, long cellHash, long maxFilterBytes) {
-        long before = group.filter.bytes();
+        long before = requireNonNull(group.filter).bytes();
         if (group.filter.add(cellHash, maxFilterBytes)) {
             bytes += group.filter.bytes() - before;
         } else {

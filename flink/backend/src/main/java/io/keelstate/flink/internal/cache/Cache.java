@@ -1,14 +1,19 @@
 package io.keelstate.flink.internal.cache;
 
+import static java.util.Objects.requireNonNull;
+
 import io.keelstate.client.Page;
 import io.keelstate.client.Row;
 import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 import java.util.function.LongFunction;
+import javax.annotation.Nullable;
+import javax.annotation.concurrent.GuardedBy;
 import org.apache.flink.metrics.MetricGroup;
 
 /** Runs operations on the cached rows: it reads what they miss, writes back what they change, and evicts. */
@@ -21,7 +26,9 @@ public final class Cache {
     final Executor upkeep;
     private final WriteBacks writeBacks = new WriteBacks(System::nanoTime);
     private final MemoryPool.Share memory;
+    @GuardedBy("this")
     private final WriteBuffer buffer;
+    @GuardedBy("this")
     private final Surveyor surveyor = new Surveyor(this);
 
     // Written under the lock. Metrics may read them late.
@@ -44,11 +51,17 @@ public final class Cache {
     }
 
     /** Runs an operation and waits for its reads. */
+    @Nullable
     public <T> T run(Op<T> op) {
         for (Miss miss = advance(op, null, null); miss != null; ) {
             miss = advance(op, miss, StoreException.await(read(miss)));
         }
         return op.result;
+    }
+
+    /** Runs an operation that always has a result. */
+    public Page page(Op<Page> op) {
+        return requireNonNull(run(op));
     }
 
     /** Whether reading the rows would need no round trip. */
@@ -102,13 +115,13 @@ public final class Cache {
         }, upkeep);
     }
 
-    private void follow(Call<?> call, Miss miss) {
+    private void follow(Call<?> call, @Nullable Miss miss) {
         if (miss != null) {
             read(miss).whenCompleteAsync((page, error) -> arrived(call, miss, page, error), upkeep);
         }
     }
 
-    private void arrived(Call<?> call, Miss miss, Page page, Throwable error) {
+    private void arrived(Call<?> call, Miss miss, @Nullable Page page, @Nullable Throwable error) {
         if (error != null) {
             call.done.completeExceptionally(StoreException.of(error));
         } else {
@@ -116,7 +129,8 @@ public final class Cache {
         }
     }
 
-    private <T> Miss resume(Call<T> call, Miss answered, Page page) {
+    @Nullable
+    private <T> Miss resume(Call<T> call, @Nullable Miss answered, @Nullable Page page) {
         try {
             Miss miss = advance(call.op, answered, page);
             if (miss != null) {
@@ -131,14 +145,15 @@ public final class Cache {
     }
 
     /** Takes in what was read and goes on at once, before it can be evicted. Returns null when the operation is done. */
-    private synchronized Miss advance(Op<?> op, Miss answered, Page page) {
+    @Nullable
+    private synchronized Miss advance(Op<?> op, @Nullable Miss answered, @Nullable Page page) {
         writeBacks.check();
         Group group = rows.group(op.group);
         if (answered == null) {
             accesses++;
         } else {
             group.prefetching &= !answered.ahead;
-            if (install(answered, page) && page.rows().isEmpty()) {
+            if (install(answered, requireNonNull(page)) && page.rows().isEmpty()) {
                 surveyor.readInVain(group);
             }
         }
@@ -156,6 +171,7 @@ public final class Cache {
     }
 
     /** With room to spare, one round trip brings a key's neighbours too, unless somebody else is fetching them. */
+    @GuardedBy("this")
     private boolean mayPrefetch(Group group) {
         return rows.blocks.bytes < memory.limit() / 2 && !group.prefetching && !group.surveying && !store.keepsCopy();
     }
@@ -179,17 +195,18 @@ public final class Cache {
         return (int) Math.max(1, Math.min(wanted, memory.limit() / 32));
     }
 
-    private static Page pageOf(Miss miss, byte[] value) {
+    private static Page pageOf(Miss miss, @Nullable byte[] value) {
         return new Page(value == null ? List.of() : List.of(new Row(miss.from, value)), RowKeys.after(miss.from));
     }
 
     /** Returns false if the page may be out of date. */
+    @GuardedBy("this")
     boolean install(Miss miss, Page page) {
         if (miss.group.evictedWrite > miss.acknowledged) {
             return false;
         }
         if (miss.end != null || !store.isNear(miss.group.id, miss.from, null)) {
-            rows.blocks.cover(miss.group, miss.from, page.next() != null ? page.next() : miss.end, page.rows());
+            rows.blocks.cover(miss.group, miss.from, Objects.requireNonNullElse(page.next(), miss.end), page.rows());
         } else if (miss.group.covering(miss.from) == null) {
             rows.blocks.addKey(miss.group, miss.from, page.rows(), true);
         }
@@ -213,11 +230,13 @@ public final class Cache {
     }
 
     /** Includes the room for the next write-back, which a checkpoint starts without waiting. */
+    @GuardedBy("this")
     private long needed() {
         return used() + rows.blocks.dirtyRowBytes;
     }
 
     /** Brings the cache within its limit, waiting for write-backs if it must. */
+    @GuardedBy("this")
     void makeRoom() {
         Blocks blocks = rows.blocks;
         long limit = memory.limit();
@@ -248,6 +267,7 @@ public final class Cache {
         return store.outgrown(pageBytes(COPY_PAGE_BYTES));
     }
 
+    @GuardedBy("this")
     private void flush(long wanted) {
         long before = rows.blocks.dirtyRowBytes;
         if (before > 0) {

@@ -1,5 +1,7 @@
 package io.keelstate.flink.internal.cache;
 
+import static java.util.Objects.requireNonNull;
+
 import io.keelstate.client.Row;
 import java.nio.ByteBuffer;
 import java.util.List;
@@ -37,6 +39,7 @@ final class CachedRows {
     }
 
     /** The block for a key of a cell, or null if only the store can tell. */
+    @Nullable
     private Block inCell(Group group, byte[] key) {
         Block block = group.covering(key);
         if (block == null && group.filter != null) {
@@ -52,6 +55,7 @@ final class CachedRows {
         return block;
     }
 
+    @Nullable
     byte[] get(Group group, byte[] key) throws Miss {
         Block block = inCell(group, key);
         if (block == null) {
@@ -79,10 +83,10 @@ final class CachedRows {
     }
 
     /** A null value deletes. */
-    void put(Group group, byte[] key, byte[] value) {
+    void put(Group group, byte[] key, @Nullable byte[] value) {
         Block block = inCell(group, key);
         boolean blind = block == null;
-        if (blind) {
+        if (block == null) {
             block = blocks.addKey(group, key, List.of(), store.isNear(group.id, key, null));
         }
         blocks.put(block, block.find(key), key, value, blind);
@@ -94,12 +98,13 @@ final class CachedRows {
         Block block = inCell(group, key);
         if (block == null) { // no stored segment has so high a number
             blocks.cover(group, key, RowKeys.prefixEnd(cell), List.of());
-            block = group.covering(key);
+            block = requireNonNull(group.covering(key));
         }
         int index = block.find(key);
         int last = -index - 2;
         if (last >= 0 && block.isSmallAndDirty(last, SEGMENT_BYTES) && block.compare(last, cell) > 0) {
-            blocks.put(block, last, block.key(last), Lists.join(List.of(block.value(last), elements)), false);
+            byte[] joined = Lists.join(List.of(requireNonNull(block.value(last)), elements));
+            blocks.put(block, last, block.key(last), joined, false);
         } else {
             blocks.put(block, index, key, elements, false);
         }
@@ -111,6 +116,7 @@ final class CachedRows {
      * @param oneCell the range lies in one cell; other scans do not keep blocks in the cache
      * @param loadRows how many rows to read if nothing is known at from
      */
+    @Nullable
     byte[] scan(Group group, byte[] from, byte[] end, boolean oneCell, int maxRows, int loadRows, List<Row> out) throws Miss {
         Block block = oneCell ? inCell(group, from) : group.covering(from);
         if (block == null) {

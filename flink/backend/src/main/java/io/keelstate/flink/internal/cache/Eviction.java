@@ -22,10 +22,7 @@ final class Eviction {
     private int trialsUntilStep;
 
     private static Block ring() {
-        Block sentinel = new Block(null, RowKeys.FIRST, RowKeys.FIRST);
-        sentinel.older = sentinel;
-        sentinel.newer = sentinel;
-        return sentinel;
+        return new Block(new Group(-1), RowKeys.FIRST, RowKeys.FIRST);
     }
 
     void add(Block block) {

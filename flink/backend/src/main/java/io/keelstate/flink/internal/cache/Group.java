@@ -2,6 +2,7 @@ package io.keelstate.flink.internal.cache;
 
 import java.util.ArrayList;
 import java.util.List;
+import javax.annotation.Nullable;
 
 /** What the cache knows of one Flink key group. */
 final class Group {
@@ -13,6 +14,7 @@ final class Group {
     long evictedWrite;
 
     /** Null if nothing is known of the rows outside the cache. */
+    @Nullable
     CellFilter filter;
     /** The filter holds for the keys below it. */
     byte[] surveyed = RowKeys.FIRST;
@@ -24,6 +26,7 @@ final class Group {
     boolean prefetching;
 
     /** A read is often followed by a write of the same key. */
+    @Nullable
     private Block recent;
 
     Group(int id) {
@@ -31,6 +34,7 @@ final class Group {
     }
 
     /** The block whose range has the key, or null. */
+    @Nullable
     Block covering(byte[] key) {
         Block block = recent;
         if (block == null || RowKeys.compare(key, block.lo) < 0 || RowKeys.compare(key, block.hi) >= 0) {

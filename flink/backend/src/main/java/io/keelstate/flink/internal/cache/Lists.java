@@ -1,6 +1,7 @@
 package io.keelstate.flink.internal.cache;
 
 import java.util.List;
+import javax.annotation.Nullable;
 
 /** A list is rows of one cell, its segments. Each has elements as Flink's savepoints delimit them. */
 public final class Lists {
@@ -9,6 +10,7 @@ public final class Lists {
     private Lists() {}
 
     /** Returns null for no segments. */
+    @Nullable
     public static byte[] join(List<byte[]> segments) {
         if (segments.size() <= 1) {
             return segments.isEmpty() ? null : segments.get(0);

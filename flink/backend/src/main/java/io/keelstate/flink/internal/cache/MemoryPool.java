@@ -3,10 +3,12 @@ package io.keelstate.flink.internal.cache;
 import java.util.ArrayList;
 import java.util.Comparator;
 import java.util.List;
+import javax.annotation.concurrent.GuardedBy;
 
 /** The memory that the caches of one task slot share. Those that need little leave the rest to the others. */
 public final class MemoryPool {
     private final long bytes;
+    @GuardedBy("this")
     private final List<Share> shares = new ArrayList<>();
 
     public MemoryPool(long bytes) {

@@ -1,5 +1,7 @@
 package io.keelstate.flink.internal.cache;
 
+import static java.util.Objects.requireNonNull;
+
 import io.keelstate.client.Page;
 import io.keelstate.client.Row;
 import java.util.ArrayDeque;
@@ -7,6 +9,7 @@ import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
 import java.util.Queue;
+import javax.annotation.Nullable;
 
 /**
  * One access to the state of a key group. It advances in steps and keeps its place, so it finishes with any size of cache,
@@ -16,6 +19,7 @@ public abstract class Op<T> {
     private static final int PAGE_ROWS = 256;
 
     final int group;
+    @Nullable
     T result;
 
     private Op(int group) {
@@ -37,7 +41,7 @@ public abstract class Op<T> {
     }
 
     /** A null value deletes. */
-    public static Op<Void> put(int group, byte[] key, byte[] value) {
+    public static Op<Void> put(int group, byte[] key, @Nullable byte[] value) {
         return new Op<>(group) {
             @Override
             boolean advance(CachedRows rows, Group in) {
@@ -62,7 +66,7 @@ public abstract class Op<T> {
     }
 
     /** Puts only if the key still has the expected value. */
-    public static Op<Void> swap(int group, byte[] key, byte[] expected, byte[] value) {
+    public static Op<Void> swap(int group, byte[] key, @Nullable byte[] expected, @Nullable byte[] value) {
         return new Op<>(group) {
             @Override
             boolean advance(CachedRows rows, Group in) throws Miss {
@@ -86,11 +90,12 @@ public abstract class Op<T> {
     public static Op<Page> fullPageOfCell(int group, byte[] from, byte[] end, int count) {
         return new Op<>(group) {
             private final List<Row> out = new ArrayList<>();
+            @Nullable
             private byte[] next = from;
 
             @Override
             boolean advance(CachedRows rows, Group in) throws Miss {
-                next = rows.scan(in, next, end, true, count + 1, PAGE_ROWS, out);
+                next = rows.scan(in, requireNonNull(next), end, true, count + 1, PAGE_ROWS, out);
                 if (out.size() > count) {
                     result = new Page(out.subList(0, count), RowKeys.after(out.get(count - 1).key()));
                 } else if (next == null) {
@@ -127,12 +132,13 @@ public abstract class Op<T> {
 
     private static Op<Page> page(int group, byte[] from, byte[] end, boolean oneCell, int maxRows) {
         return new Op<>(group) {
+            @Nullable
             private byte[] next = from;
 
             @Override
             boolean advance(CachedRows rows, Group in) throws Miss {
                 List<Row> out = new ArrayList<>();
-                next = rows.scan(in, next, end, oneCell, maxRows, Math.max(maxRows, PAGE_ROWS), out);
+                next = rows.scan(in, requireNonNull(next), end, oneCell, maxRows, Math.max(maxRows, PAGE_ROWS), out);
                 result = new Page(out, next);
                 return next == null || !out.isEmpty();
             }
@@ -140,7 +146,7 @@ public abstract class Op<T> {
     }
 
     /** Null stands for no elements. */
-    public static Op<Void> append(int group, byte[] cell, byte[] elements) {
+    public static Op<Void> append(int group, byte[] cell, @Nullable byte[] elements) {
         return new Op<>(group) {
             @Override
             boolean advance(CachedRows rows, Group in) {
@@ -159,7 +165,7 @@ public abstract class Op<T> {
 
             @Override
             void visit(CachedRows rows, Group in, Row row) {
-                segments.add(row.value());
+                segments.add(requireNonNull(row.value()));
             }
 
             @Override
@@ -175,8 +181,9 @@ public abstract class Op<T> {
     }
 
     /** The elements take the place of the first segment, which saves a deletion. */
-    public static Op<Void> replaceList(int group, byte[] cell, byte[] elements) {
+    public static Op<Void> replaceList(int group, byte[] cell, @Nullable byte[] elements) {
         return new OverCell<>(group, cell) {
+            @Nullable
             private byte[] unwritten = elements;
 
             @Override
@@ -203,7 +210,7 @@ public abstract class Op<T> {
                     @Override
                     void visit(CachedRows rows, Group in, Row row) {
                         rows.put(in, row.key(), null);
-                        rows.append(in, target, row.value());
+                        rows.append(in, target, requireNonNull(row.value()));
                     }
                 });
             }
@@ -222,6 +229,7 @@ public abstract class Op<T> {
     /** Visits every row of a cell. */
     private abstract static class OverCell<T> extends Op<T> {
         private final byte[] end;
+        @Nullable
         private byte[] next;
 
         OverCell(int group, byte[] cell) {
@@ -237,7 +245,7 @@ public abstract class Op<T> {
         @Override
         final boolean advance(CachedRows rows, Group in) throws Miss {
             List<Row> page = new ArrayList<>();
-            next = rows.scan(in, next, end, true, PAGE_ROWS, 16 * PAGE_ROWS, page);
+            next = rows.scan(in, requireNonNull(next), end, true, PAGE_ROWS, 16 * PAGE_ROWS, page);
             for (Row row : page) {
                 visit(rows, in, row);
             }

@@ -3,13 +3,14 @@ package io.keelstate.flink.internal.cache;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.ExecutionException;
+import javax.annotation.Nullable;
 import org.apache.flink.util.FlinkRuntimeException;
 
 /** State could not be read or written. It fails the task. */
 public final class StoreException extends FlinkRuntimeException {
     private static final long serialVersionUID = 1L;
 
-    public StoreException(String message, Throwable cause) {
+    public StoreException(@Nullable String message, Throwable cause) {
         super(message, cause);
     }
 

@@ -5,6 +5,7 @@ import io.keelstate.client.Row;
 import java.util.ArrayDeque;
 import java.util.Deque;
 import java.util.concurrent.CompletableFuture;
+import javax.annotation.concurrent.GuardedBy;
 
 /**
  * Reads key groups from start to end in the background. After a restore it fills the cache. Where reads often find
@@ -21,11 +22,16 @@ final class Surveyor {
     private record Job(Group group, boolean warming) {}
 
     private final Cache cache;
+    @GuardedBy("cache")
     private final Deque<Job> jobs = new ArrayDeque<>();
+    @GuardedBy("cache")
     private int running;
     /** The key groups that warming has to read, those that it has read whole, and the bytes that it has read. */
+    @GuardedBy("cache")
     private int coldGroups;
+    @GuardedBy("cache")
     private int warmGroups;
+    @GuardedBy("cache")
     private long warmBytes;
 
     Surveyor(Cache cache) {
@@ -33,13 +39,16 @@ final class Surveyor {
     }
 
     void warmUp() {
-        for (Group group : cache.rows.groups) {
-            coldGroups += group.isSurveyed() ? 0 : 1;
-            begin(group, true);
+        synchronized (cache) {
+            for (Group group : cache.rows.groups) {
+                coldGroups += group.isSurveyed() ? 0 : 1;
+                begin(group, true);
+            }
         }
     }
 
     /** Once the first key groups show that the state does not fit, a store that can keep a copy takes over. */
+    @GuardedBy("cache")
     private boolean isWarmEnough() {
         long limit = cache.limit();
         boolean tooLarge = warmBytes > limit / 8 && warmBytes / (warmGroups + PARALLEL) * coldGroups > limit;
@@ -47,12 +56,15 @@ final class Surveyor {
     }
 
     void readInVain(Group group) {
-        if (++group.vainReads > VAIN_READS + group.surveyedRows / ROWS_PER_VAIN_READ) {
-            group.vainReads = 0;
-            begin(group, false);
+        synchronized (cache) {
+            if (++group.vainReads > VAIN_READS + group.surveyedRows / ROWS_PER_VAIN_READ) {
+                group.vainReads = 0;
+                begin(group, false);
+            }
         }
     }
 
+    @GuardedBy("cache")
     private void begin(Group group, boolean warming) {
         if (!group.surveying && !group.isSurveyed()) {
             group.surveying = true;
@@ -62,6 +74,7 @@ final class Surveyor {
         }
     }
 
+    @GuardedBy("cache")
     private void dispatch() {
         while (running < PARALLEL && !jobs.isEmpty()) {
             Job job = jobs.remove();
@@ -73,6 +86,7 @@ final class Surveyor {
         }
     }
 
+    @GuardedBy("cache")
     private void read(Job job) {
         Group group = job.group;
         if (group.filter == null) {
@@ -85,7 +99,7 @@ final class Surveyor {
         int bytes = cache.pageBytes(PAGE_BYTES);
         // A store may read its disk within the call, so that is made outside the cache's lock.
         CompletableFuture.completedFuture(null).thenComposeAsync(
-                nothing -> cache.store.page(group.id, range.from, range.end, PAGE_ROWS, bytes, !job.warming),
+                nothing -> cache.store.page(group.id, range.from, RowKeys.END, PAGE_ROWS, bytes, !job.warming),
                 cache.upkeep)
                 .whenCompleteAsync((page, error) -> {
                     synchronized (cache) {
@@ -103,6 +117,7 @@ final class Surveyor {
     }
 
     /** Returns whether the survey goes on. */
+    @GuardedBy("cache")
     private boolean take(Job job, Miss range, Page page) {
         Group group = job.group;
         group.surveyedRows += page.rows().size();

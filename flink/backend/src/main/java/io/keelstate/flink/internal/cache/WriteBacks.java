@@ -3,6 +3,8 @@ package io.keelstate.flink.internal.cache;
 import java.util.TreeSet;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.LongSupplier;
+import javax.annotation.Nullable;
+import javax.annotation.concurrent.GuardedBy;
 
 /**
  * The write-backs that are in flight. It has a lock of its own, so that acknowledgements arrive while the cache's lock is
@@ -17,11 +19,15 @@ final class WriteBacks {
     private static final long LEAST_BUDGET = 4 << 10;
 
     private final LongSupplier nanos;
+    @GuardedBy("this")
     private final TreeSet<Long> open = new TreeSet<>();
+    @GuardedBy("this")
     private long newest;
+    @GuardedBy("this")
     private long acknowledgedAt;
     private volatile long acknowledged;
     private volatile long bytes;
+    @Nullable
     private volatile Throwable failure;
     private volatile long budget = FIRST_BUDGET;
 

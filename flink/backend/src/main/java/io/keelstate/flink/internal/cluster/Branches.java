@@ -1,5 +1,7 @@
 package io.keelstate.flink.internal.cluster;
 
+import static java.util.Objects.requireNonNull;
+
 import io.keelstate.client.Contents;
 import io.keelstate.client.KeelException;
 import io.keelstate.client.Mutation;
@@ -25,6 +27,7 @@ import java.util.concurrent.atomic.LongAdder;
 import java.util.function.Consumer;
 import java.util.function.Function;
 import java.util.function.IntFunction;
+import javax.annotation.Nullable;
 import javax.annotation.concurrent.GuardedBy;
 
 /**
@@ -60,6 +63,7 @@ public final class Branches implements RowStore, AutoCloseable {
     private final Placement placement;
     private final String label;
     private final String id = Labels.newId();
+    @GuardedBy("this")
     private final SortedMap<Integer, Branch> branches = new TreeMap<>();
     @GuardedBy("this")
     private final BitSet withLongKeys = new BitSet();
@@ -68,6 +72,7 @@ public final class Branches implements RowStore, AutoCloseable {
     private final LongAdder bytesRead = new LongAdder();
     private final RowSource reader;
     private volatile CompletableFuture<Void> written = CompletableFuture.completedFuture(null);
+    @GuardedBy("this")
     private boolean closed;
 
     /** Takes over the connection. */
@@ -85,7 +90,8 @@ public final class Branches implements RowStore, AutoCloseable {
 
     /** Reads the same rows, but gives way to other calls, in this process and in the nodes. */
     public RowSource inBackground() {
-        return readerOf(group -> isUnused(group) ? null : contents(group).thenApply(Contents::inBackground));
+        return readerOf(group -> isUnused(group) ? null
+                : requireNonNull(contents(group)).thenApply(Contents::inBackground));
     }
 
     public long bytesRead() {
@@ -121,13 +127,15 @@ public final class Branches implements RowStore, AutoCloseable {
                 + "of the paths that this shows: keelctl job resume-points", failure);
     }
 
-    private Branch open(int group, String fromMark, Map<ByteBuffer, Integer> large, List<Mutation> calls) {
+    @GuardedBy("this")
+    private Branch open(int group, @Nullable String fromMark, Map<ByteBuffer, Integer> large, List<Mutation> calls) {
         Branch branch = new Branch(application.partition(placement, group), large);
         branches.put(group, branch);
         calls.add(branch.partition.open(id, fromMark, label));
         return branch;
     }
 
+    @GuardedBy("this")
     private CompletableFuture<Void> send(String doing, List<Mutation> calls, List<Branch> opening) {
         CompletableFuture<Void> sent = closed ? CompletableFuture.failedFuture(new StoreException("The Keelstate state backend is closed."))
                 : send(doing, calls);
@@ -151,6 +159,7 @@ public final class Branches implements RowStore, AutoCloseable {
         return connection.explained(doing, call);
     }
 
+    @Nullable
     private synchronized CompletableFuture<Contents> contents(int group) {
         Branch branch = branches.get(group);
         return branch == null ? null : branch.opened;
@@ -179,7 +188,7 @@ public final class Branches implements RowStore, AutoCloseable {
             if (!branches.containsKey(group)) {
                 opening.add(open(group, null, Map.of(), calls));
             }
-            Branch branch = branches.get(group);
+            Branch branch = requireNonNull(branches.get(group));
             List<Row> stored = new ArrayList<>(changes.size());
             Consumer<Row> chunks = row -> Chunks.encode(row, branch.large, stored);
             for (Row row : changes) {
@@ -241,6 +250,7 @@ public final class Branches implements RowStore, AutoCloseable {
         });
     }
 
+    @GuardedBy("this")
     private List<Mutation> each(Function<Branch, Mutation> call) {
         return branches.values().stream().map(call).toList();
     }

@@ -1,11 +1,14 @@
 package io.keelstate.flink.internal.cluster;
 
+import static java.util.Objects.requireNonNull;
+
 import io.keelstate.client.Row;
 import java.nio.ByteBuffer;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
+import javax.annotation.Nullable;
 
 /** How values are stored. One that is too large for the cluster becomes a head with its length, and chunks under other keys. */
 final class Chunks {
@@ -24,7 +27,7 @@ final class Chunks {
     static void encode(Row row, Map<ByteBuffer, Integer> large, List<Row> out) {
         byte[] value = row.value();
         int count = value == null || value.length <= CHUNK_BYTES ? 0 : count(value.length);
-        if (count > 0) {
+        if (value != null && count > 0) {
             out.add(new Row(row.key(), ByteBuffer.allocate(1 + Integer.BYTES).put(HEAD).putInt(value.length).array()));
         } else if (value != null) {
             byte[] whole = new byte[1 + value.length];
@@ -37,7 +40,7 @@ final class Chunks {
             return;
         }
         Integer before = count > 0 ? large.put(ByteBuffer.wrap(row.key()), count) : large.remove(ByteBuffer.wrap(row.key()));
-        for (int i = 0; i < count; i++) {
+        for (int i = 0; value != null && i < count; i++) {
             int from = i * CHUNK_BYTES;
             out.add(new Row(key(row.key(), i), Arrays.copyOfRange(value, from, from + Math.min(CHUNK_BYTES, value.length - from))));
         }
@@ -54,7 +57,7 @@ final class Chunks {
         return ByteBuffer.allocate(1 + rowKey.length + Integer.BYTES).put((byte) 0xFF).put(rowKey).putInt(index).array();
     }
 
-    static boolean isHead(byte[] stored) {
+    static boolean isHead(@Nullable byte[] stored) {
         return stored != null && stored[0] != WHOLE;
     }
 
@@ -63,21 +66,23 @@ final class Chunks {
         return isHead(stored) ? ByteBuffer.wrap(stored).getInt(1) : stored.length - 1;
     }
 
-    static byte[] whole(byte[] stored) {
+    @Nullable
+    static byte[] whole(@Nullable byte[] stored) {
         return stored == null ? null : Arrays.copyOfRange(stored, 1, stored.length);
     }
 
     static List<byte[]> keys(Row head) {
         List<byte[]> keys = new ArrayList<>();
-        for (int i = 0; i < count(length(head.value())); i++) {
+        for (int i = 0; i < count(length(requireNonNull(head.value()))); i++) {
             keys.add(key(head.key(), i));
         }
         return keys;
     }
 
     /** Returns null if the chunks are not those of the head. */
+    @Nullable
     static byte[] join(Row head, List<byte[]> chunks) {
-        ByteBuffer value = ByteBuffer.allocate(length(head.value()));
+        ByteBuffer value = ByteBuffer.allocate(length(requireNonNull(head.value())));
         for (byte[] chunk : chunks) {
             if (chunk == null || chunk.length > value.remaining()) {
                 return null;

@@ -1,5 +1,7 @@
 package io.keelstate.flink.internal.cluster;
 
+import static java.util.Objects.requireNonNull;
+
 import io.keelstate.client.Mutation;
 import io.keelstate.flink.internal.cache.StoreException;
 import java.time.Duration;
@@ -68,7 +70,7 @@ final class Cleanups {
     /** Returns null, and ends the queue, if it is empty. */
     @Nullable
     private static synchronized Supplier<CompletableFuture<?>> next(Object queue) {
-        Supplier<CompletableFuture<?>> call = WAITING.get(queue).poll();
+        Supplier<CompletableFuture<?>> call = requireNonNull(WAITING.get(queue)).poll();
         if (call == null) {
             WAITING.remove(queue);
         }

@@ -1,5 +1,7 @@
 package io.keelstate.flink.internal.cluster;
 
+import static java.util.Objects.requireNonNull;
+
 import io.keelstate.client.KeelClient;
 import io.keelstate.client.KeelException;
 import java.nio.file.Path;
@@ -30,8 +32,11 @@ public final class Connection implements AutoCloseable {
     private static final class Shared {
         private final ClientMetrics metrics = new ClientMetrics();
         private final KeelClient client;
+        @GuardedBy("CLIENTS")
         private int users;
+        @GuardedBy("CLIENTS")
         private long uses;
+        @GuardedBy("CLIENTS")
         private boolean ended;
 
         Shared(Target target) {
@@ -41,14 +46,16 @@ public final class Connection implements AutoCloseable {
 
     private final Key key;
     private final Shared shared;
+    @GuardedBy("CLIENTS")
     private boolean closed;
 
-    /** The caller holds the lock of CLIENTS, unless the client is new. */
     private Connection(Key key, Shared shared) {
         this.key = key;
         this.shared = shared;
-        shared.users++;
-        shared.uses++;
+        synchronized (CLIENTS) {
+            shared.users++;
+            shared.uses++;
+        }
     }
 
     public static Connection to(Target target, String keyspace) {
@@ -138,7 +145,7 @@ public final class Connection implements AutoCloseable {
                 return new Connection(key, shared);
             }
         }
-        return to(key.target, key.keyspace);
+        return to(key.target, requireNonNull(key.keyspace));
     }
 
     @Override

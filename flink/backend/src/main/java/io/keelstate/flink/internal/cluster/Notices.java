@@ -1,5 +1,7 @@
 package io.keelstate.flink.internal.cluster;
 
+import static java.util.Objects.requireNonNull;
+
 import io.keelstate.client.Contents;
 import io.keelstate.client.Holder;
 import io.keelstate.client.KeelException;
@@ -15,6 +17,7 @@ import java.util.Map;
 import java.util.NavigableMap;
 import java.util.TreeMap;
 import java.util.concurrent.CompletableFuture;
+import javax.annotation.concurrent.GuardedBy;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 
@@ -36,10 +39,12 @@ public final class Notices implements AutoCloseable {
     private final Connection connection;
     private final Partition partition;
     private final String id = Labels.newId();
-    private final String label;
     /** The keys of the published notices, by checkpoint. */
+    @GuardedBy("this")
     private final NavigableMap<Long, List<byte[]>> published = new TreeMap<>();
+    @GuardedBy("this")
     private long completed = -1;
+    @GuardedBy("this")
     private boolean closed;
 
     /**
@@ -47,7 +52,6 @@ public final class Notices implements AutoCloseable {
      */
     public Notices(Connection connection, Application board, String label) {
         this.connection = connection;
-        this.label = label;
         partition = board.state().partition(id.hashCode(), null);
         connection.client().write(List.of(partition.open(id, null, label))).exceptionally(Notices::warn);
     }
@@ -82,6 +86,7 @@ public final class Notices implements AutoCloseable {
         notices.clear();
     }
 
+    @GuardedBy("this")
     private void write(List<Row> rows) {
         if (closed) {
             return;
@@ -141,9 +146,9 @@ public final class Notices implements AutoCloseable {
         List<Notice> notices = new ArrayList<>();
         for (Row row : rows) {
             if (row.key().length == 0) {
-                newest = ByteBuffer.wrap(row.value()).getLong();
+                newest = ByteBuffer.wrap(requireNonNull(row.value())).getLong();
             } else {
-                notices.add(Notice.decode(row.value()));
+                notices.add(Notice.decode(requireNonNull(row.value())));
             }
         }
         return new Board(newest, notices);

@@ -1,5 +1,7 @@
 package io.keelstate.flink.internal.cluster;
 
+import static java.util.Objects.requireNonNull;
+
 import io.keelstate.client.Contents;
 import io.keelstate.client.Page;
 import io.keelstate.client.Row;
@@ -89,7 +91,7 @@ final class PartitionReader implements RowSource {
         List<byte[]> stored = new ArrayList<>(page.rows().size());
         long bytes = 0;
         for (Row row : page.rows()) {
-            bytes += Chunks.length(row.value());
+            bytes += Chunks.length(requireNonNull(row.value()));
             if (bytes > maxBytes && !keys.isEmpty()) {
                 break;
             }

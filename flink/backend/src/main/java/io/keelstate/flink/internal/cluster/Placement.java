@@ -4,6 +4,7 @@ import java.io.DataInput;
 import java.io.DataOutput;
 import java.io.IOException;
 import java.util.Arrays;
+import javax.annotation.Nullable;
 import org.apache.flink.runtime.state.KeyGroupRange;
 
 /** Where the partitions of a range of Flink key groups are. */
@@ -18,7 +19,7 @@ public final class Placement {
     private final KeyGroupRange range;
     private final Lineage[] lineages;
 
-    public Placement(String keyspace, String application, KeyGroupRange range, Lineage lineage) {
+    public Placement(String keyspace, String application, KeyGroupRange range, @Nullable Lineage lineage) {
         this.keyspace = keyspace;
         this.application = application;
         this.range = range;

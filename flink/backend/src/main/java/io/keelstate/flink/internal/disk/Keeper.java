@@ -1,5 +1,7 @@
 package io.keelstate.flink.internal.disk;
 
+import static java.util.Objects.requireNonNull;
+
 import io.keelstate.flink.internal.disk.Copy.Part;
 import java.io.IOException;
 import java.util.ArrayDeque;
@@ -74,8 +76,7 @@ final class Keeper implements Filler.Host {
     }
 
     /** Whatever stops a step may have left the copy behind the cluster, so nobody may read it again. */
-    @GuardedBy("this")
-    private void attempt(@Nullable Copy of, Filler.Step step) {
+    private synchronized void attempt(@Nullable Copy of, Filler.Step step) {
         if (of == null || of != copy) {
             return;
         }
@@ -105,10 +106,12 @@ final class Keeper implements Filler.Host {
 
     /** Every write-back that {@link #write} has not got must be in the cluster by now. */
     void start(int bytesOfPage) {
-        run(() -> {
-            pageBytes = bytesOfPage;
-            maintain();
-        });
+        run(() -> begin(bytesOfPage));
+    }
+
+    private synchronized void begin(int bytesOfPage) {
+        pageBytes = bytesOfPage;
+        maintain();
     }
 
     /** Call it about once a second. */
@@ -116,17 +119,18 @@ final class Keeper implements Filler.Host {
         run(this::maintain);
     }
 
-    @GuardedBy("this")
-    private void maintain() {
+    private synchronized void maintain() {
         if (copy == null && pageBytes > 0 && reopening.isOver()) {
             open();
         }
-        attempt(copy, () -> {
-            filler.abandonSlowPages();
-            copy.tend();
-            keepWithinSpace();
-            filler.proceed();
-        });
+        attempt(copy, this::tend);
+    }
+
+    private synchronized void tend() throws IOException {
+        requireNonNull(filler).abandonSlowPages();
+        requireNonNull(copy).tend();
+        keepWithinSpace();
+        filler.proceed();
     }
 
     @GuardedBy("this")
@@ -147,23 +151,26 @@ final class Keeper implements Filler.Host {
     }
 
     void write(WriteBack writeBack) {
-        run(() -> {
-            unstored.add(writeBack);
-            attempt(copy, () -> {
-                filler.note(writeBack);
-                // A write-back may be large against the headroom, so the space is checked after each key group.
-                for (int group : writeBack.rows.keySet()) {
-                    copy.write(group, writeBack.rows.get(group));
-                    grown(DiskTier.bytesOf(writeBack.rows.get(group)));
-                }
-            });
-            writeBack.stored.whenComplete((nothing, failure) -> run(this::forgetStored));
-        });
+        run(() -> take(writeBack));
+    }
+
+    private synchronized void take(WriteBack writeBack) {
+        unstored.add(writeBack);
+        attempt(copy, () -> writeToCopy(writeBack));
+        writeBack.stored.whenComplete((nothing, failure) -> run(this::forgetStored));
+    }
+
+    private synchronized void writeToCopy(WriteBack writeBack) throws IOException {
+        requireNonNull(filler).note(writeBack);
+        // A write-back may be large against the headroom, so the space is checked after each key group.
+        for (var group : writeBack.rows.entrySet()) {
+            requireNonNull(copy).write(group.getKey(), group.getValue());
+            grown(DiskTier.bytesOf(group.getValue()));
+        }
     }
 
     /** Only the oldest ones go. Without a newer one, an older one would undo its writes in a page. */
-    @GuardedBy("this")
-    private void forgetStored() {
+    private synchronized void forgetStored() {
         while (!unstored.isEmpty() && unstored.element().stored.isDone()) {
             unstored.remove().release();
         }
@@ -194,10 +201,10 @@ final class Keeper implements Filler.Host {
 
     @GuardedBy("this")
     private void keepWithinSpace() throws IOException {
-        space.measured(copy.bytes(), parts.disks());
+        space.measured(requireNonNull(copy).bytes(), parts.disks());
         List<Part> dropped = copy.leastRead(space.excess());
         if (!dropped.isEmpty()) {
-            dropped.forEach(filler::abandon);
+            dropped.forEach(requireNonNull(filler)::abandon);
             copy.drop(dropped);
             space.measured(copy.bytes(), parts.disks());
             refilling.setBack();
@@ -214,7 +221,7 @@ final class Keeper implements Filler.Host {
         Copy old = copy;
         if (old != null) {
             copy = null;
-            filler.close();
+            requireNonNull(filler).close();
             filler = null;
             old.close();
             space.measured(0, parts.disks());

@@ -27,8 +27,7 @@ final class Pace {
         while (free > 0 && !waiting.isEmpty()) {
             Member member = waiting.remove();
             free--;
-            member.turns++;
-            member.granted.run();
+            member.beginTurn();
         }
     }
 
@@ -46,6 +45,13 @@ final class Pace {
             synchronized (Pace.this) {
                 waiting.add(this);
                 grant();
+            }
+        }
+
+        private void beginTurn() {
+            synchronized (Pace.this) {
+                turns++;
+                granted.run();
             }
         }
 

@@ -93,8 +93,11 @@ final class AbortedCheckpoints {
             List<String> graphs = marks.stream().map(Mark::id).map(Labels::graphOf).distinct().toList();
             synchronized (this) {
                 graph = graphs.size() == 1 ? graphs.get(0) : graph;
-                marks.stream().map(Mark::placement)
-                        .forEach(place -> place.range().forEach(group -> lineages.add(place.lineage(group))));
+                for (Mark mark : marks) {
+                    for (int group : mark.placement().range()) {
+                        lineages.add(mark.placement().lineage(group));
+                    }
+                }
                 wake();
             }
         } catch (IOException | RuntimeException e) {

@@ -1,5 +1,7 @@
 package io.keelstate.flink.internal.snapshot;
 
+import static java.util.Objects.requireNonNull;
+
 import io.keelstate.flink.internal.cache.RowKeys;
 import io.keelstate.flink.internal.cache.StoreException;
 import io.keelstate.flink.internal.state.Kind;
@@ -111,7 +113,7 @@ final class HeapSnapshot<K> {
             rows.write(group, id, concat(prefix, bytesOf(state.values, in, recorder)), new byte[0]);
             return;
         }
-        Object namespace = state.namespaces.deserialize(in);
+        Object namespace = requireNonNull(state.namespaces).deserialize(in);
         cells.setKeyAndKeyGroup(keys.deserialize(in), group);
         byte[] cell = cells.buildCompositeKeyNamespace(namespace, state.namespaces);
         TypeSerializer<?> elements = kind.elementsOf(state.values);

@@ -15,6 +15,7 @@ import java.util.Map;
 import java.util.SortedMap;
 import java.util.TreeMap;
 import java.util.zip.CRC32C;
+import javax.annotation.Nullable;
 import org.apache.flink.api.common.typeutils.TypeSerializer;
 import org.apache.flink.api.common.typeutils.TypeSerializerSnapshot;
 import org.apache.flink.core.memory.DataInputDeserializer;
@@ -99,7 +100,7 @@ public record Manifest(Marked marked, long sequence, byte[] keySerializer, List<
         }
     }
 
-    private static IOException damaged(Throwable cause) {
+    private static IOException damaged(@Nullable Throwable cause) {
         return new IOException("Keelstate's part of the checkpoint's metadata is damaged. Restore another checkpoint or a savepoint.", cause);
     }
 
@@ -113,7 +114,9 @@ public record Manifest(Marked marked, long sequence, byte[] keySerializer, List<
         require(withLongKeys.stream().allMatch(groups::containsKey));
         for (int n = in.readInt(); n > 0; n--) {
             Map<ByteBuffer, Integer> large = groups.get(in.readInt());
-            require(large != null);
+            if (large == null) {
+                throw new IOException("A large value is in a key group that has no rows.");
+            }
             large.put(ByteBuffer.wrap(readBytes(in)), in.readInt());
         }
         byte[] keySerializer = readBytes(in);

@@ -13,6 +13,7 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.function.Supplier;
+import javax.annotation.Nullable;
 import org.apache.flink.api.common.typeutils.TypeSerializer;
 import org.apache.flink.runtime.state.FullSnapshotResources;
 import org.apache.flink.runtime.state.KeyGroupRange;
@@ -23,7 +24,7 @@ import org.apache.flink.runtime.state.metainfo.StateMetaInfoSnapshot;
 /** The state at one instant, for Flink's writer of canonical savepoints. */
 public final class Savepoint<K> implements FullSnapshotResources<K> {
     /** A state, its number in the savepoint, and what changes or drops its elements, if anything. */
-    record Entry(int id, Kind kind, RowRewriter filter) {}
+    record Entry(int id, Kind kind, @Nullable RowRewriter filter) {}
 
     private final List<StateMetaInfoSnapshot> descriptions = new ArrayList<>();
     private final Map<ByteBuffer, Entry> byPrefix = new HashMap<>();

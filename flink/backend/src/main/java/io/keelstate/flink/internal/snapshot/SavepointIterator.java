@@ -1,5 +1,7 @@
 package io.keelstate.flink.internal.snapshot;
 
+import static java.util.Objects.requireNonNull;
+
 import io.keelstate.client.Row;
 import io.keelstate.flink.internal.cache.RowKeys;
 import io.keelstate.flink.internal.cache.RowSource;
@@ -8,6 +10,7 @@ import java.io.IOException;
 import java.nio.ByteBuffer;
 import java.util.Iterator;
 import java.util.Map;
+import javax.annotation.Nullable;
 import org.apache.flink.runtime.state.CompositeKeySerializationUtils;
 import org.apache.flink.runtime.state.KeyGroupRange;
 import org.apache.flink.runtime.state.KeyValueStateIterator;
@@ -19,10 +22,14 @@ final class SavepointIterator implements KeyValueStateIterator {
     private final byte[] groupPrefix;
     private final Map<ByteBuffer, Savepoint.Entry> states;
 
+    @Nullable
     private StoredRows rows;
     private int group;
+    @Nullable
     private Savepoint.Entry state;
+    @Nullable
     private byte[] key;
+    @Nullable
     private byte[] value;
     private boolean newGroup;
     private boolean newState;
@@ -40,7 +47,7 @@ final class SavepointIterator implements KeyValueStateIterator {
         newGroup = false;
         value = null;
         while (value == null && findRow()) {
-            state = states.get(ByteBuffer.wrap(rows.peek().key(), 0, RowKeys.PREFIX_BYTES));
+            state = states.get(ByteBuffer.wrap(requireNonNull(rows).nextKey(), 0, RowKeys.PREFIX_BYTES));
             if (state == null) {
                 throw new IOException("Key group " + group + " has rows of a state that the checkpoint's metadata does not name.");
             }
@@ -48,7 +55,7 @@ final class SavepointIterator implements KeyValueStateIterator {
             int start = RowKeys.cellStart(row.key());
             key = ByteBuffer.allocate(groupPrefix.length + row.key().length - start).put(groupPrefix)
                     .put(row.key(), start, row.key().length - start).array();
-            value = state.filter() == null ? row.value() : state.filter().apply(row.value());
+            value = state.filter() == null ? row.value() : state.filter().apply(requireNonNull(row.value()));
         }
         newState = state != before;
     }
@@ -73,17 +80,17 @@ final class SavepointIterator implements KeyValueStateIterator {
 
     @Override
     public byte[] key() {
-        return key;
+        return requireNonNull(key);
     }
 
     @Override
     public byte[] value() {
-        return value;
+        return requireNonNull(value);
     }
 
     @Override
     public int kvStateId() {
-        return state.id();
+        return requireNonNull(state).id();
     }
 
     @Override

@@ -1,5 +1,7 @@
 package io.keelstate.flink.internal.snapshot;
 
+import static java.util.Objects.requireNonNull;
+
 import io.keelstate.client.Page;
 import io.keelstate.client.Row;
 import io.keelstate.flink.internal.cache.Lists;
@@ -9,6 +11,7 @@ import io.keelstate.flink.internal.cache.StoreException;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import javax.annotation.Nullable;
 
 /** Reads a range of a version that does not change, one page ahead and past the cache. */
 public final class StoredRows {
@@ -18,6 +21,7 @@ public final class StoredRows {
     private final RowSource source;
     private final int group;
     private final byte[] end;
+    @Nullable
     private CompletableFuture<Page> coming;
     private List<Row> page = List.of();
     private int index;
@@ -29,11 +33,12 @@ public final class StoredRows {
         request(from);
     }
 
-    private void request(byte[] from) {
+    private void request(@Nullable byte[] from) {
         coming = from == null ? null : source.page(group, from, end, PAGE_ROWS, PAGE_BYTES, false);
     }
 
     /** Returns null at the end. */
+    @Nullable
     public Row peek() {
         while (index == page.size() && coming != null) {
             Page arrived = StoreException.await(coming);
@@ -44,6 +49,11 @@ public final class StoredRows {
         return index < page.size() ? page.get(index) : null;
     }
 
+    /** The key of the row that {@link #peek} has returned. */
+    public byte[] nextKey() {
+        return requireNonNull(peek()).key();
+    }
+
     /** Takes the row that {@link #peek} has returned. */
     public Row take() {
         return page.get(index++);
@@ -51,9 +61,9 @@ public final class StoredRows {
 
     /** Takes that row and the other segments of its list, as one row under the key of their cell. */
     public Row takeList() {
-        byte[] cell = RowKeys.cellOf(peek().key());
+        byte[] cell = RowKeys.cellOf(nextKey());
         List<byte[]> segments = new ArrayList<>();
-        while (peek() != null && RowKeys.startsWith(peek().key(), cell)) {
+        while (peek() != null && RowKeys.startsWith(nextKey(), cell)) {
             segments.add(take().value());
         }
         return new Row(cell, Lists.join(segments));

@@ -2,6 +2,7 @@ package io.keelstate.flink.internal.state;
 
 import io.keelstate.flink.internal.cache.RowKeys;
 import java.io.IOException;
+import javax.annotation.Nullable;
 import org.apache.flink.api.common.typeutils.TypeSerializer;
 import org.apache.flink.api.java.tuple.Tuple2;
 import org.apache.flink.core.memory.DataInputDeserializer;
@@ -44,7 +45,7 @@ public final class Cells<K> {
         return groupBytes;
     }
 
-    public <N> byte[] cell(Table table, N namespace, TypeSerializer<N> namespaces) {
+    public <N> byte[] cell(Table table, @Nullable N namespace, TypeSerializer<N> namespaces) {
         if (group < 0) {
             throw new IllegalStateException("No key is set. Keyed state can be used only while a keyed record or timer is processed.");
         }

@@ -6,6 +6,7 @@ import java.io.IOException;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Objects;
+import javax.annotation.Nullable;
 import org.apache.flink.api.common.typeutils.TypeSerializer;
 import org.apache.flink.core.memory.DataInputDeserializer;
 import org.apache.flink.core.memory.DataOutputSerializer;
@@ -22,7 +23,8 @@ public final class Codec<T> {
     }
 
     /** Null stays null. */
-    public byte[] write(T value) {
+    @Nullable
+    public byte[] write(@Nullable T value) {
         if (value == null) {
             return null;
         }
@@ -37,7 +39,7 @@ public final class Codec<T> {
         return RowKeys.concat(head, out.getSharedBuffer(), out.length());
     }
 
-    public byte[] writeMapValue(T value) {
+    public byte[] writeMapValue(@Nullable T value) {
         out.clear();
         writeByte(value == null ? 1 : 0);
         if (value != null) {
@@ -47,6 +49,7 @@ public final class Codec<T> {
     }
 
     /** Returns null for no elements. */
+    @Nullable
     public byte[] writeList(List<T> elements) {
         out.clear();
         boolean first = true;
@@ -61,7 +64,8 @@ public final class Codec<T> {
     }
 
     /** Null stays null. */
-    public T read(byte[] bytes, int from) {
+    @Nullable
+    public T read(@Nullable byte[] bytes, int from) {
         if (bytes == null) {
             return null;
         }
@@ -69,12 +73,14 @@ public final class Codec<T> {
         return deserialize();
     }
 
-    public T readMapValue(byte[] bytes) {
+    @Nullable
+    public T readMapValue(@Nullable byte[] bytes) {
         return bytes == null || bytes[0] != 0 ? null : read(bytes, 1);
     }
 
     /** Null stays null. */
-    public List<T> readList(byte[] bytes) {
+    @Nullable
+    public List<T> readList(@Nullable byte[] bytes) {
         if (bytes == null) {
             return null;
         }

@@ -10,6 +10,7 @@ import java.util.Spliterators;
 import java.util.function.Function;
 import java.util.stream.Stream;
 import java.util.stream.StreamSupport;
+import javax.annotation.Nullable;
 
 /** Walks rows page by page. The state may change meanwhile; a page shows it as it was when the page was read. */
 public final class RowIterator implements Iterator<Row> {
@@ -17,6 +18,7 @@ public final class RowIterator implements Iterator<Row> {
 
     private final Function<byte[], Page> pages;
     private Iterator<Row> page = Collections.emptyIterator();
+    @Nullable
     private byte[] next;
 
     public RowIterator(byte[] from, Function<byte[], Page> pages) {

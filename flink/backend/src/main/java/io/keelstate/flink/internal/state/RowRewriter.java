@@ -1,5 +1,7 @@
 package io.keelstate.flink.internal.state;
 
+import static java.util.Objects.requireNonNull;
+
 import io.keelstate.client.Page;
 import io.keelstate.client.Row;
 import io.keelstate.flink.internal.cache.Cache;
@@ -12,7 +14,9 @@ import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
 import java.util.function.LongPredicate;
+import javax.annotation.Nullable;
 import org.apache.flink.api.common.typeutils.TypeSerializer;
+import org.apache.flink.api.common.typeutils.base.VoidSerializer;
 import org.apache.flink.core.memory.DataInputDeserializer;
 import org.apache.flink.core.memory.DataOutputSerializer;
 import org.apache.flink.runtime.state.StateSnapshotTransformer;
@@ -26,6 +30,7 @@ public final class RowRewriter {
 
     /** Returns null to drop the element. */
     private interface Change {
+        @Nullable
         byte[] apply(byte[] element) throws IOException;
     }
 
@@ -62,6 +67,7 @@ public final class RowRewriter {
         return new RowRewriter(kind, state, element -> expired.test(ByteBuffer.wrap(element).getLong()) ? null : element);
     }
 
+    @Nullable
     static RowRewriter transforming(Kind kind, TypeSerializer<?> state, StateSnapshotTransformFactory<?> factory) {
         StateSnapshotTransformer<byte[]> transformer = factory.createForSerializedState().orElse(null);
         return transformer == null ? null : new RowRewriter(kind, state, transformer::filterOrTransform);
@@ -69,12 +75,13 @@ public final class RowRewriter {
 
     /** For a state that is no obstacle as long as it is empty. */
     static RowRewriter refusing(String reason) {
-        return new RowRewriter(Kind.VALUE, null, element -> {
+        return new RowRewriter(Kind.VALUE, VoidSerializer.INSTANCE, element -> {
             throw new IOException(reason);
         });
     }
 
     /** Returns null if nothing is left of the row. */
+    @Nullable
     public byte[] apply(byte[] value) throws IOException {
         if (kind == Kind.LIST) {
             return applyToList(value);
@@ -87,6 +94,7 @@ public final class RowRewriter {
         return next == null ? null : RowKeys.concat(new byte[1], next, next.length);
     }
 
+    @Nullable
     private byte[] applyToList(byte[] value) throws IOException {
         List<byte[]> kept = new ArrayList<>();
         DataInputDeserializer in = new DataInputDeserializer(value);
@@ -109,10 +117,11 @@ public final class RowRewriter {
     }
 
     /** Returns where to go on, or null. A row that the task changes meanwhile is left alone. */
+    @Nullable
     byte[] rewritePage(Cache cache, Table table, int group, byte[] from) throws IOException {
-        Page page = cache.run(Op.page(group, from, RowKeys.prefixEnd(table.prefix()), PAGE_ROWS));
+        Page page = cache.page(Op.page(group, from, RowKeys.prefixEnd(table.prefix()), PAGE_ROWS));
         for (Row row : page.rows()) {
-            byte[] next = apply(row.value());
+            byte[] next = apply(requireNonNull(row.value()));
             if (!Arrays.equals(next, row.value())) {
                 cache.run(Op.swap(group, row.key(), row.value(), next));
             }

@@ -6,6 +6,7 @@ import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.BitSet;
 import java.util.List;
+import javax.annotation.Nullable;
 import org.apache.flink.runtime.state.RegisteredStateMetaInfoBase;
 import org.apache.flink.runtime.state.StateSnapshotTransformer.StateSnapshotTransformFactory;
 
@@ -17,6 +18,7 @@ public final class Table {
 
     /** Until the job registers the state. Subtasks that were merged may have had different ones. */
     final List<Schema> restored = new ArrayList<>();
+    @Nullable
     RegisteredStateMetaInfoBase registered;
     StateSnapshotTransformFactory<?> savepointTransform = StateSnapshotTransformFactory.noTransform();
 

@@ -9,6 +9,7 @@ import java.util.Collection;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import javax.annotation.Nullable;
 import org.apache.flink.api.common.state.StateDescriptor;
 import org.apache.flink.api.common.typeutils.TypeSerializer;
 import org.apache.flink.api.common.typeutils.TypeSerializerSchemaCompatibility;
@@ -32,7 +33,7 @@ public final class Tables {
     private final TtlTimeProvider clock;
 
     /** A state and the serializers to use for it, which may be reconfigured copies of the job's. */
-    public record Registered<N, V>(Table table, TypeSerializer<N> namespaces, TypeSerializer<V> values) {}
+    public record Registered<N, V>(Table table, @Nullable TypeSerializer<N> namespaces, TypeSerializer<V> values) {}
 
     /** What has written a state in some key groups. Flink's compatibility check changes it, so each use gets a copy. */
     private record Writer(SupplierWithException<StateMetaInfoSnapshot, IOException> meta, BitSet groups) {}
@@ -55,6 +56,7 @@ public final class Tables {
     }
 
     /** Returns null if there is no such state. */
+    @Nullable
     public Table find(String name) {
         return byName.get(name);
     }

@@ -1,5 +1,7 @@
 package io.keelstate.flink.internal.state;
 
+import static java.util.Objects.requireNonNull;
+
 import io.keelstate.client.Row;
 import io.keelstate.flink.internal.cache.Cache;
 import io.keelstate.flink.internal.cache.Op;
@@ -10,6 +12,7 @@ import java.util.Arrays;
 import java.util.Collection;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import javax.annotation.Nullable;
 import org.apache.flink.runtime.state.InternalPriorityQueue;
 import org.apache.flink.runtime.state.KeyExtractorFunction;
 import org.apache.flink.runtime.state.KeyGroupRange;
@@ -33,7 +36,9 @@ public final class TimerSet<T> extends AbstractHeapPriorityQueueElement implemen
     private byte[] floor;
     private boolean headKnown;
     /** Null if there is no timer. */
+    @Nullable
     private byte[] headKey;
+    @Nullable
     private T head;
 
     public TimerSet(Cache cache, Table table, int group, Codec<T> codec) {
@@ -65,16 +70,17 @@ public final class TimerSet<T> extends AbstractHeapPriorityQueueElement implemen
         setHead(rows.isEmpty() ? null : rows.get(0).key());
     }
 
-    private void setHead(byte[] key) {
+    private void setHead(@Nullable byte[] key) {
         headKnown = true;
         headKey = key;
         head = null;
         floor = key == null ? floor : key;
     }
 
+    @Nullable
     private byte[] headKey() {
         if (!headKnown) {
-            foundHead(cache.run(Op.pageOfCell(group, floor, end, 1)).rows());
+            foundHead(cache.page(Op.pageOfCell(group, floor, end, 1)).rows());
         }
         return headKey;
     }
@@ -84,6 +90,7 @@ public final class TimerSet<T> extends AbstractHeapPriorityQueueElement implemen
     }
 
     @Override
+    @Nullable
     public T peek() {
         if (headKey() != null && head == null) {
             head = codec.read(headKey, cell.length);
@@ -92,10 +99,11 @@ public final class TimerSet<T> extends AbstractHeapPriorityQueueElement implemen
     }
 
     @Override
+    @Nullable
     public T poll() {
         T first = peek();
         if (first != null) {
-            delete(headKey);
+            delete(requireNonNull(headKey));
         }
         return first;
     }
@@ -103,7 +111,7 @@ public final class TimerSet<T> extends AbstractHeapPriorityQueueElement implemen
     @Override
     public boolean add(T timer) {
         byte[] key = keyOf(timer);
-        int order = headKey() == null ? -1 : RowKeys.compare(key, headKey);
+        int order = headKey() == null ? -1 : RowKeys.compare(key, requireNonNull(headKey));
         if (order != 0) {
             cache.run(Op.put(group, key, NOTHING));
         }
@@ -149,6 +157,6 @@ public final class TimerSet<T> extends AbstractHeapPriorityQueueElement implemen
     }
 
     private RowIterator rows() {
-        return new RowIterator(floor, from -> cache.run(Op.pageOfCell(group, from, end, RowIterator.PAGE_ROWS)));
+        return new RowIterator(floor, from -> cache.page(Op.pageOfCell(group, from, end, RowIterator.PAGE_ROWS)));
     }
 }

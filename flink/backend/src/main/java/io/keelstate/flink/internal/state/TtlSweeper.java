@@ -65,9 +65,9 @@ public final class TtlSweeper {
         long start = System.nanoTime();
         try {
             int groups = range.getNumberOfKeyGroups();
-            next = rewriter.rewritePage(cache, table, range.getKeyGroupId((offset + groupsDone) % groups), next);
-            if (next == null) {
-                next = table.prefix();
+            byte[] rest = rewriter.rewritePage(cache, table, range.getKeyGroupId((offset + groupsDone) % groups), next);
+            next = rest != null ? rest : table.prefix();
+            if (rest == null) {
                 groupsDone = (groupsDone + 1) % groups;
                 if (groupsDone == 0) {
                     schedule(interval);

@@ -1,5 +1,7 @@
 package io.keelstate.flink.internal.sync;
 
+import static java.util.Objects.requireNonNull;
+
 import io.keelstate.client.Page;
 import io.keelstate.client.Row;
 import io.keelstate.flink.internal.cache.Op;
@@ -15,6 +17,7 @@ import java.util.Arrays;
 import java.util.List;
 import java.util.Objects;
 import java.util.stream.Stream;
+import javax.annotation.Nullable;
 import org.apache.flink.api.common.typeutils.TypeSerializer;
 import org.apache.flink.api.java.tuple.Tuple2;
 
@@ -41,7 +44,8 @@ final class KeyListing<K> {
                 boolean wanted = Arrays.equals(row.key(), cells.cell(tables.get(index), namespace, namespaces.get(index)));
                 for (int earlier = 0; earlier < index && wanted; earlier++) {
                     byte[] cell = cells.cell(tables.get(earlier), namespace, namespaces.get(earlier));
-                    wanted = backend.store.cache().run(Op.pageOfCell(cells.group(), cell, RowKeys.prefixEnd(cell), 1)).rows().isEmpty();
+                    wanted = backend.store.cache().page(Op.pageOfCell(cells.group(), cell, RowKeys.prefixEnd(cell), 1))
+                            .rows().isEmpty();
                 }
                 return wanted ? Stream.of(key) : Stream.empty();
             }));
@@ -63,6 +67,7 @@ final class KeyListing<K> {
                 .mapToInt(table -> (int) cellsOf(table).count()).sum();
     }
 
+    @Nullable
     private Table find(String name) {
         Table table = backend.store.tables().find(name);
         return table == null || table.kind() == Kind.TIMERS ? null : table;
@@ -81,7 +86,7 @@ final class KeyListing<K> {
         int[] group = {backend.getKeyGroupRange().getStartKeyGroup()};
         byte[] end = RowKeys.prefixEnd(table.prefix());
         return new RowIterator(table.prefix(), from -> {
-            Page page = backend.store.cache().run(Op.page(group[0], from, end, RowIterator.PAGE_ROWS));
+            Page page = backend.store.cache().page(Op.page(group[0], from, end, RowIterator.PAGE_ROWS));
             List<Row> found = new ArrayList<>();
             byte[] last = null;
             for (Row row : page.rows()) {
@@ -90,7 +95,7 @@ final class KeyListing<K> {
                     found.add(new Row(last, null));
                 }
             }
-            if (page.next() != null && RowKeys.compare(RowKeys.prefixEnd(last), end) < 0) {
+            if (page.next() != null && RowKeys.compare(RowKeys.prefixEnd(requireNonNull(last)), end) < 0) {
                 return new Page(found, RowKeys.prefixEnd(last));
             }
             return new Page(found, backend.getKeyGroupRange().contains(++group[0]) ? table.prefix() : null);

@@ -2,6 +2,7 @@ package io.keelstate.flink.internal.sync;
 
 import io.keelstate.flink.internal.state.Tables;
 import java.util.Collection;
+import javax.annotation.Nullable;
 import org.apache.flink.api.common.functions.AggregateFunction;
 import org.apache.flink.runtime.state.internal.InternalAggregatingState;
 
@@ -14,6 +15,7 @@ final class KeyedAggregating<K, N, I, A, O> extends SingleValue<K, N, A> impleme
     }
 
     @Override
+    @Nullable
     public O get() {
         A accumulator = getInternal();
         return accumulator == null ? null : function.getResult(accumulator);

@@ -9,6 +9,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.RunnableFuture;
 import java.util.stream.Stream;
+import javax.annotation.Nullable;
 import org.apache.flink.api.common.state.AggregatingStateDescriptor;
 import org.apache.flink.api.common.state.ReducingStateDescriptor;
 import org.apache.flink.api.common.state.State;
@@ -58,6 +59,7 @@ public final class KeyedBackend<K> extends AbstractKeyedStateBackend<K> {
     }
 
     /** A state that has been created, without Flink's wrappers for TTL and metrics. */
+    @Nullable
     public KeyedState<K, ?, ?> stored(String name) {
         return byName.get(name);
     }

@@ -7,6 +7,7 @@ import java.util.Collection;
 import java.util.Collections;
 import java.util.List;
 import java.util.Objects;
+import javax.annotation.Nullable;
 import org.apache.flink.api.common.typeutils.TypeSerializer;
 import org.apache.flink.api.common.typeutils.base.ListSerializer;
 import org.apache.flink.runtime.state.internal.InternalListState;
@@ -20,11 +21,13 @@ final class KeyedList<K, N, E> extends KeyedState<K, N, List<E>> implements Inte
     }
 
     @Override
+    @Nullable
     public Iterable<E> get() {
         return getInternal();
     }
 
     @Override
+    @Nullable
     public List<E> getInternal() {
         return codec.readList(cache.run(Op.readList(group(), cell())));
     }
@@ -65,6 +68,7 @@ final class KeyedList<K, N, E> extends KeyedState<K, N, List<E>> implements Inte
     }
 
     @Override
+    @Nullable
     byte[] serialized(int group, byte[] cell, TypeSerializer<List<E>> values) {
         return cache.run(Op.readList(group, cell));
     }

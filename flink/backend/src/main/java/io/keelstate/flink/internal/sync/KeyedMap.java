@@ -44,6 +44,7 @@ public final class KeyedMap<K, N, U, V> extends KeyedState<K, N, Map<U, V>> impl
     }
 
     @Override
+    @Nullable
     public V get(U key) {
         return values.readMapValue(cache.run(Op.get(group(), rowKey(key))));
     }
@@ -54,7 +55,7 @@ public final class KeyedMap<K, N, U, V> extends KeyedState<K, N, Map<U, V>> impl
     }
 
     @Override
-    public void put(U key, V value) {
+    public void put(U key, @Nullable V value) {
         cache.run(Op.put(group(), rowKey(key), values.writeMapValue(value)));
     }
 
@@ -78,7 +79,7 @@ public final class KeyedMap<K, N, U, V> extends KeyedState<K, N, Map<U, V>> impl
     @Override
     public boolean isEmpty() {
         byte[] cell = cell();
-        return cache.run(Op.pageOfCell(group(), cell, RowKeys.prefixEnd(cell), 1)).rows().isEmpty();
+        return cache.page(Op.pageOfCell(group(), cell, RowKeys.prefixEnd(cell), 1)).rows().isEmpty();
     }
 
     @Override
@@ -111,6 +112,7 @@ public final class KeyedMap<K, N, U, V> extends KeyedState<K, N, Map<U, V>> impl
         byte[] cell = cell();
         return () -> new Iterator<>() {
             private final RowIterator rows = rows(group, cell, KeyedMap.this::run);
+            @Nullable
             private Entry current;
 
             @Override
@@ -140,11 +142,12 @@ public final class KeyedMap<K, N, U, V> extends KeyedState<K, N, Map<U, V>> impl
     }
 
     @Override
+    @Nullable
     byte[] serialized(int group, byte[] cell, TypeSerializer<Map<U, V>> own) throws IOException {
         MapSerializer<U, V> serializer = (MapSerializer<U, V>) own;
         Codec<U> ownKeys = new Codec<>(serializer.getKeySerializer());
         Codec<V> ownValues = new Codec<>(serializer.getValueSerializer());
-        List<Map.Entry<U, V>> entries = rows(group, cell, cache::run).stream().<Map.Entry<U, V>>map(
+        List<Map.Entry<U, V>> entries = rows(group, cell, cache::page).stream().<Map.Entry<U, V>>map(
                 row -> new AbstractMap.SimpleEntry<>(ownKeys.read(row.key(), cell.length), ownValues.readMapValue(row.value()))).toList();
         return entries.isEmpty() ? null : KvStateSerializer.serializeMap(entries, serializer.getKeySerializer(), serializer.getValueSerializer());
     }
@@ -155,8 +158,11 @@ public final class KeyedMap<K, N, U, V> extends KeyedState<K, N, Map<U, V>> impl
         private final int cellLength;
         private final byte[] rowKey;
         /** Null once the entry is removed. */
+        @Nullable
         private byte[] stored;
+        @Nullable
         private U key;
+        @Nullable
         private V value;
 
         Entry(int group, int cellLength, Row row) {
@@ -166,7 +172,7 @@ public final class KeyedMap<K, N, U, V> extends KeyedState<K, N, Map<U, V>> impl
             stored = row.value();
         }
 
-        private void store(byte[] bytes) {
+        private void store(@Nullable byte[] bytes) {
             run(Op.put(group, rowKey, bytes));
             stored = bytes;
             value = null;
@@ -186,18 +192,21 @@ public final class KeyedMap<K, N, U, V> extends KeyedState<K, N, Map<U, V>> impl
         }
 
         @Override
+        @Nullable
         public U getKey() {
             key = key != null ? key : keys.read(rowKey, cellLength);
             return key;
         }
 
         @Override
+        @Nullable
         public V getValue() {
             value = value != null ? value : values.readMapValue(stored);
             return value;
         }
 
         @Override
+        @Nullable
         public V setValue(V next) {
             if (stored == null) {
                 throw new IllegalStateException("The entry has been removed.");

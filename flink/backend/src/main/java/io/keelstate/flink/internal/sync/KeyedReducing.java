@@ -2,6 +2,7 @@ package io.keelstate.flink.internal.sync;
 
 import io.keelstate.flink.internal.state.Tables;
 import java.util.Collection;
+import javax.annotation.Nullable;
 import org.apache.flink.api.common.functions.ReduceFunction;
 import org.apache.flink.runtime.state.internal.InternalReducingState;
 
@@ -14,6 +15,7 @@ final class KeyedReducing<K, N, V> extends SingleValue<K, N, V> implements Inter
     }
 
     @Override
+    @Nullable
     public V get() {
         return getInternal();
     }

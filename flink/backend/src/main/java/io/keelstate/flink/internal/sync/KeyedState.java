@@ -1,5 +1,7 @@
 package io.keelstate.flink.internal.sync;
 
+import static java.util.Objects.requireNonNull;
+
 import io.keelstate.flink.internal.cache.Cache;
 import io.keelstate.flink.internal.cache.Op;
 import io.keelstate.flink.internal.cache.Range;
@@ -8,6 +10,7 @@ import io.keelstate.flink.internal.state.Kind;
 import io.keelstate.flink.internal.state.Table;
 import io.keelstate.flink.internal.state.Tables;
 import java.io.IOException;
+import javax.annotation.Nullable;
 import org.apache.flink.api.common.typeutils.TypeSerializer;
 import org.apache.flink.api.java.tuple.Tuple2;
 import org.apache.flink.queryablestate.client.state.serialization.KvStateSerializer;
@@ -19,6 +22,7 @@ public abstract class KeyedState<K, N, V> implements InternalKvState<K, N, V> {
     final Table table;
     private final KeyedBackend<K> backend;
     private final Tables.Registered<N, V> state;
+    @Nullable
     private N namespace;
 
     KeyedState(KeyedBackend<K> backend, Tables.Registered<N, V> state) {
@@ -44,11 +48,13 @@ public abstract class KeyedState<K, N, V> implements InternalKvState<K, N, V> {
     }
 
     /** For a key that an iterator has kept. */
+    @Nullable
     final <T> T run(Op<T> op) {
         catchUp();
         return cache.run(op);
     }
 
+    @Nullable
     public final N namespace() {
         return namespace;
     }
@@ -59,8 +65,8 @@ public abstract class KeyedState<K, N, V> implements InternalKvState<K, N, V> {
                 : Range.ofCell(backend.cells.group(), cell(namespace), rows);
     }
 
-    final byte[] cell(N in) {
-        return backend.cells.cell(table, in, state.namespaces());
+    final byte[] cell(@Nullable N in) {
+        return backend.cells.cell(table, in, requireNonNull(state.namespaces()));
     }
 
     @Override
@@ -70,7 +76,7 @@ public abstract class KeyedState<K, N, V> implements InternalKvState<K, N, V> {
 
     @Override
     public final TypeSerializer<N> getNamespaceSerializer() {
-        return state.namespaces();
+        return requireNonNull(state.namespaces());
     }
 
     @Override
@@ -79,12 +85,13 @@ public abstract class KeyedState<K, N, V> implements InternalKvState<K, N, V> {
     }
 
     @Override
-    public final void setCurrentNamespace(N current) {
+    public final void setCurrentNamespace(@Nullable N current) {
         namespace = current;
     }
 
     /** Queryable state calls it on threads of its own. */
     @Override
+    @Nullable
     public final byte[] getSerializedValue(byte[] keyAndNamespace, TypeSerializer<K> keys, TypeSerializer<N> namespaces,
             TypeSerializer<V> values) throws IOException {
         Tuple2<K, N> asked = KvStateSerializer.deserializeKeyAndNamespace(keyAndNamespace, keys, namespaces);
@@ -93,10 +100,12 @@ public abstract class KeyedState<K, N, V> implements InternalKvState<K, N, V> {
         return backend.getKeyGroupRange().contains(cells.group()) ? serialized(cells.group(), cells.cell(table, asked.f1, namespaces), values) : null;
     }
 
+    @Nullable
     abstract byte[] serialized(int group, byte[] cell, TypeSerializer<V> values) throws IOException;
 
     /** Null turns Flink's incremental TTL cleanup off. The backend sweeps by itself. */
     @Override
+    @Nullable
     public final StateIncrementalVisitor<K, N, V> getStateIncrementalVisitor(int records) {
         return null;
     }

@@ -1,6 +1,7 @@
 package io.keelstate.flink.internal.sync;
 
 import io.keelstate.flink.internal.state.Tables;
+import javax.annotation.Nullable;
 import org.apache.flink.runtime.state.internal.InternalValueState;
 
 final class KeyedValue<K, N, V> extends SingleValue<K, N, V> implements InternalValueState<K, N, V> {
@@ -12,6 +13,7 @@ final class KeyedValue<K, N, V> extends SingleValue<K, N, V> implements Internal
     }
 
     @Override
+    @Nullable
     public V value() {
         V value = getInternal();
         return value != null || defaultValue == null ? value : getValueSerializer().copy(defaultValue);

@@ -4,6 +4,7 @@ import io.keelstate.flink.internal.cache.Op;
 import io.keelstate.flink.internal.state.Codec;
 import io.keelstate.flink.internal.state.Tables;
 import java.util.Collection;
+import javax.annotation.Nullable;
 import org.apache.flink.api.common.functions.ReduceFunction;
 import org.apache.flink.api.common.typeutils.TypeSerializer;
 
@@ -16,20 +17,22 @@ abstract class SingleValue<K, N, V> extends KeyedState<K, N, V> {
         codec = new Codec<>(state.values());
     }
 
+    @Nullable
     final V read(byte[] cell) {
         return codec.read(cache.run(Op.get(group(), cell)), 0);
     }
 
     /** Null clears. */
-    final void write(byte[] cell, V value) {
+    final void write(byte[] cell, @Nullable V value) {
         cache.run(Op.put(group(), cell, codec.write(value)));
     }
 
+    @Nullable
     public final V getInternal() {
         return read(cell());
     }
 
-    public final void updateInternal(V value) {
+    public final void updateInternal(@Nullable V value) {
         write(cell(), value);
     }
 
@@ -67,6 +70,7 @@ abstract class SingleValue<K, N, V> extends KeyedState<K, N, V> {
     }
 
     @Override
+    @Nullable
     final byte[] serialized(int group, byte[] cell, TypeSerializer<V> values) {
         return cache.run(Op.get(group, cell));
     }
