@@ -1,5 +1,6 @@
 import tempfile
 from datetime import timedelta
+from unittest import mock
 
 from keelstate import INT64, STRING, InvalidArgument, PreconditionFailed
 from support import ClusterTest, keelctl
@@ -40,6 +41,13 @@ class Misuse(ClusterTest):
             with self.subTest(text), self.fails("invalid_argument", text, InvalidArgument):
                 call()
         self.assertEqual((value.get("a"), entries.is_empty("a")), (None, True))
+
+    def test_a_broken_meter_provider_fails_no_call(self) -> None:
+        provider = mock.Mock()
+        provider.get_meter().create_counter().add.side_effect = KeyError
+        with self.assertLogs("keelstate", "ERROR"), self.connect(meter_provider=provider) as client:
+            value = client.keyspace(self.name, STRING).value("v", INT64)
+            self.assertTrue(value.compare_and_set("k", None, 1))
 
     def test_a_failed_condition_is_said_once(self):
         value = self.space.value("v", INT64)

@@ -8,6 +8,7 @@ from contextlib import AbstractContextManager, nullcontext
 from typing import Any, Literal, Protocol
 
 from ._errors import Error, invalid
+from ._log import log
 
 Operation = Literal["write", "read", "scan", "control"]
 
@@ -86,7 +87,12 @@ class Metrics:
                 record, amount, labels = self._queue.popleft()
             except IndexError:
                 return
-            record(amount, labels)
+            try:
+                record(amount, labels)
+            except Exception:  # it must not look like the failure of a write that was applied
+                self.on = False
+                self._queue.clear()
+                log.exception("the meter provider has failed, so this client records no more metrics")
 
 
 class _Call(AbstractContextManager[None]):
