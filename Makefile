@@ -249,7 +249,7 @@ golangci: deps ## golangci-lint on the Go files added after 2684d80
 .PHONY: python python-facade python-deps python-linters
 test test-long crash compat compat-short: python-deps
 python-deps: deps
-	@build/deps.sh python3-grpcio python3-protobuf python3-pip
+	@build/deps.sh python3-grpcio python3-protobuf python3-pip openssl
 
 check test-slow test-long lint: python-linters
 python-linters: python-deps

@@ -97,7 +97,7 @@ func TestKillUnderThePythonClient(t *testing.T) {
 
 // otherPythonModules finds the test modules that need no Go test to prepare for them, so a new one runs unasked.
 func otherPythonModules(t *testing.T) (modules []string) {
-	prepared := []string{"test_rollback", "test_interop", "test_failover", "test_tls", "test_detours"}
+	prepared := []string{"test_rollback", "test_interop", "test_failover", "test_tls", "test_detours", "test_trust"}
 	tests := os.DirFS(pythonClient + "/tests")
 	noError(t, fs.WalkDir(tests, ".", func(path string, d fs.DirEntry, err error) error {
 		module, isPython := strings.CutSuffix(path, ".py")
@@ -205,6 +205,6 @@ func TestKillUnderThePythonClientWithTLS(t *testing.T) {
 	}
 	t.Setenv("KEELSTATE_CERTS_DIR", filepath.Join(ca, "root"))
 	c.found(3)
-	p.start(t, c, "test_tls", "test_detours")()
+	p.start(t, c, "test_tls", "test_detours", "test_trust")()
 	p.failOver(t, c, c.client(keel.WithCertsDir(filepath.Join(ca, "root"))))
 }

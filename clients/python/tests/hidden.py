@@ -2,14 +2,18 @@
 
 import logging
 import logging.handlers
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
+
+import grpc
 
 from keelstate import INT64, STRING, Client, Feed, List
 from keelstate._waiting import run
 from ports import Port
 from support import CERTS_DIR, ENDPOINTS, ClusterTest, keelctl
 
+CA = Path(str(CERTS_DIR)).parent
 KEYS = [f"key {n}" for n in range(24)]
 
 
@@ -36,9 +40,17 @@ class HiddenTest(ClusterTest):
             port.lead_to(node)
 
     def issue(self, *roles: str) -> Path:
-        ca = Path(str(CERTS_DIR)).parent
-        keelctl("certs", "client", self.name[-40:], "--certs-dir", ca, *roles)
-        return ca / self.name[-40:]
+        keelctl("certs", "client", self.name[-40:], "--certs-dir", CA, *roles)
+        return CA / self.name[-40:]
+
+    def other_service(self, certs: Path) -> str:
+        """Start a gRPC server without methods, and return its address."""
+        service = grpc.server(ThreadPoolExecutor(1))
+        port = service.add_secure_port("127.0.0.1:0", grpc.ssl_server_credentials(
+            [((certs / "tls.key").read_bytes(), (certs / "tls.crt").read_bytes())]))
+        service.start()
+        self.addCleanup(service.stop, None)
+        return f"127.0.0.1:{port}"
 
     def open(self, **options: Any) -> tuple[Client, List[str, int]]:
         client = self.connect(direct=True, **options)

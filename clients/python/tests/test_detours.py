@@ -3,12 +3,9 @@
 import os
 import time
 from collections import deque
-from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
-import grpc
-
-from hidden import KEYS, HiddenTest
+from hidden import CA, KEYS, HiddenTest
 from keelstate import Client, Pending
 from keelstate._link import Attempt, Link, Path
 from keelstate._probes import Probes
@@ -46,14 +43,9 @@ class Detours(HiddenTest):
 
     def test_a_load_balancer_and_addresses_that_lead_elsewhere(self) -> None:
         self.forwarded.lead_to(*ENDPOINTS)
-        service, files = grpc.server(ThreadPoolExecutor(1)), self.issue("--admin").parent / "n3"
-        port = service.add_secure_port("127.0.0.1:0", grpc.ssl_server_credentials(
-            [((files / "tls.key").read_bytes(), (files / "tls.crt").read_bytes())]))
-        service.start()
-        self.addCleanup(service.stop, None)
         self.advertised[0].lead_to(ENDPOINTS[1])
         self.advertised[1].lead_to(self.enterContext(Node(NODE)).endpoint)
-        self.advertised[2].lead_to(f"127.0.0.1:{port}")
+        self.advertised[2].lead_to(self.other_service(CA / "n3"))
         client, _ = self.write_and_read()
         until(lambda: vias(client) == self.endpoints * 3)
 

@@ -11,7 +11,7 @@ from support import CERTS_DIR, ENDPOINTS, ClusterTest
 KEYS = 4
 ACCOUNTS = [f"account {n}" for n in range(24)]
 IN_FLIGHT = 8
-# The nodes of the cluster with TLS are hidden, so a client there needs a second endpoint to outlive its first.
+# The nodes of the cluster with TLS are hidden, so its clients need a second endpoint to outlive the first.
 STARTS = [[first, ENDPOINTS[n - 1]] if CERTS_DIR else [first] for n, first in enumerate(ENDPOINTS)]
 
 

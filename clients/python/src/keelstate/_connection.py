@@ -5,7 +5,7 @@ import threading
 import time
 import weakref
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import partial
 from typing import TypeVar
 
@@ -15,7 +15,7 @@ from google.protobuf.message import Message
 from ._era import Eras
 from ._errors import Error, closed, from_detail
 from ._fork import using_grpc
-from ._interrupts import held
+from ._interrupts import held, uninterrupted
 from ._link import MAX_MESSAGE_BYTES, Attempt, Link, M
 from ._metrics import Metrics, Operation
 from ._outage import Outage
@@ -32,6 +32,8 @@ ATTEMPT_SECONDS = 5.0
 _TOPOLOGY_SECONDS = 30.0
 _STAGGER_SECONDS = 0.25
 _TICK_SECONDS = 0.25
+_RELOAD_SECONDS = 1.0
+_VERIFY_SECONDS = 300.0  # connections with TLS are replaced so often, because certificates expire
 # These requests are steps of a call that is measured elsewhere. Any other is a control call.
 _STEPS: dict[str, Operation | None] = {
     "State/Write": "write", "State/Read": "read", "Cluster/GetTopology": None}
@@ -53,7 +55,8 @@ class Connection:
         self.closing = False  # from then on, only the thread `closer` begins attempts
         self.closer: threading.Thread | None = None
         self._certs = certs
-        self._topology_due = time.monotonic()
+        self._topology_due = self._reloaded_at = self._verified_at = time.monotonic()
+        self._reloading = threading.Lock()
         self._ticking = False
         self._lock = self.paths.lock
         self._closed = threading.Event()
@@ -87,7 +90,7 @@ class Connection:
         """Repeat send until a node decides it or the deadline passes. `also` has more reasons to retry."""
         deadline = deadline or self.deadline()
         with self.metrics.call(operation if operation == "control" else None):
-            if time.monotonic() >= self._topology_due:
+            if time.monotonic() >= self._topology_due and not self.closing:
                 self._learn_topology(Retries(operation, deadline))
             return self._retry(send, Retries(operation, deadline, writes, also))
 
@@ -110,6 +113,7 @@ class Connection:
             self._back_off(retries)
 
     def _learn_topology(self, retries: Retries) -> None:
+        self._reload_certs()  # nothing has watched them before the first call
         while True:
             with using_grpc(), closing(Probes()) as probes:
                 answered = self._ask_in_turn(probes, retries)
@@ -182,8 +186,17 @@ class Connection:
         return why
 
     def _reload_certs(self) -> None:
-        if self._certs is not None and self._certs.reload():
-            self.paths.renew(at_once=False)
+        if self._certs is not None:
+            uninterrupted(partial(self._follow_certs, self._certs))
+
+    def _follow_certs(self, certs: Certificates) -> None:
+        with self._reloading:
+            old, now = certs.trust, time.monotonic()
+            certs.reload()
+            new, self._reloaded_at = certs.trust, now
+            if new != old or now >= self._verified_at + _VERIFY_SECONDS:
+                self._verified_at = now
+                self.paths.renew(at_once=new.files[0] != old.files[0] or not new.revoked <= old.revoked)
 
     def pause(self, seconds: float) -> None:
         """Wait, but no longer than until the client is closed."""
@@ -197,6 +210,8 @@ class Connection:
                 self._ticking = True
 
     def _tick(self) -> None:
+        if time.monotonic() >= self._reloaded_at + _RELOAD_SECONDS:
+            self._reload_certs()
         self.paths.tick()
         self.metrics.publish()
         self.outage.check()
@@ -213,5 +228,6 @@ def _keep_ticking(method: Callable[[], Callable[[], None] | None], stop: threadi
     while not stop.wait(_TICK_SECONDS):
         if (tick := method()) is None:
             return paths.close()
-        tick()
+        with suppress(RuntimeError):  # no thread can be started now; revocations must still be followed
+            tick()
         del tick

@@ -20,11 +20,11 @@ V = TypeVar("V")
 _STATUS_DETAILS = 3  # the field number of google.rpc.Status.details
 # gRPC reports a failed handshake as unavailable, with the cause only in its text.
 _TLS_HINTS = {
+    "is not in peer certificate|hostname verification|mismatch, certificate is not valid for":
+        "use a host in the node's certificate, or see keelctl certs node --hosts",
     "wrong version number": "the node does not use TLS; leave out certs_dir, or turn on TLS at the node",
     "certificate verify failed": "the node's certificate is from another CA or has expired; "
                                  "check that ca.crt in certs_dir is the cluster's",
-    "is not in peer certificate": "use a host in the node's certificate, or see keelctl certs node --hosts",
-    "hostname verification": "use a host in the node's certificate, or see keelctl certs node --hosts",
 }
 # gRPC drops the sentence with which an endpoint refuses a detour.
 _DETOUR_REFUSALS = {
@@ -182,6 +182,16 @@ def node_detail(error: Any) -> common_pb2.ErrorDetail | None:
     return None
 
 
+def tls_hint(message: str) -> str:
+    """Return the remedy if the message is that of a refused handshake."""
+    text = message.lower().replace("_", " ")
+    return next((hint for symptom, hint in _TLS_HINTS.items() if re.search(symptom, text)), "")
+
+
+def never_connected(error: Any) -> bool:
+    return bool(_CONNECT_PREAMBLE.match(error.details() or ""))
+
+
 def transport_detail(error: Any, address: str) -> common_pb2.ErrorDetail:
     """Describe a grpc.RpcError that no node has sent."""
     cause = printable(_CONNECT_PREAMBLE.sub("", error.details() or ""))
@@ -191,10 +201,9 @@ def transport_detail(error: Any, address: str) -> common_pb2.ErrorDetail:
     if code in ("permission_denied", "unauthenticated", "unimplemented"):
         reason = "unsupported" if code == "unimplemented" else code
         return common_pb2.ErrorDetail(reason=reason, message=message, outcome=common_pb2.OUTCOME_NOT_APPLIED)
-    for symptom, hint in _TLS_HINTS.items():
-        if symptom in message.lower().replace("_", " "):  # retryable at another node
-            return common_pb2.ErrorDetail(reason="unauthenticated", message=message, hint=hint,
-                                          outcome=common_pb2.OUTCOME_NOT_APPLIED, retryable=True)
+    if hint := tls_hint(message):  # retryable at another node
+        return common_pb2.ErrorDetail(reason="unauthenticated", message=message, hint=hint,
+                                      outcome=common_pb2.OUTCOME_NOT_APPLIED, retryable=True)
     if code == "deadline_exceeded":
         message = f"{address}: no answer in time"
         return common_pb2.ErrorDetail(

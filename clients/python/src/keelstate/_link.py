@@ -8,11 +8,13 @@ from typing import Any, NamedTuple, TypeVar
 import grpc
 from google.protobuf.message import Message
 
-from ._errors import node_detail, refusal, transport_detail
+from ._errors import never_connected, node_detail, refusal, tls_hint, transport_detail
 from ._relay import relay_target
 from ._tls import Certificates
+from ._trust import Untrusted
+from ._tunnel import TUNNELS_WORK, Tunnel
 from .v1 import cluster_pb2
-from .v1.common_pb2 import ErrorDetail
+from .v1.common_pb2 import OUTCOME_NOT_APPLIED, ErrorDetail
 
 M = TypeVar("M", bound=Message)
 
@@ -52,6 +54,7 @@ class Link:
         self._certs = certs
         self._lock = threading.RLock()
         self._channel: grpc.Channel | None = None
+        self._tunnel: Tunnel | None = None
 
     @property
     def dialled(self) -> bool:
@@ -67,13 +70,22 @@ class Link:
 
     def _dial(self) -> grpc.Channel:
         path, options = self.path, dict(_OPTIONS)
+        trust = self._certs.trust if self._certs else None
+        if trust and not trust.grpc_can_verify() and (TUNNELS_WORK or trust.revoked):
+            try:
+                self._tunnel = self._tunnel or Tunnel(trust, *path)
+            except OSError as e:
+                raise Unsent(f"the client cannot set up TLS: {e}") from e
+            options["grpc.default_authority"] = path.address
+            return grpc.insecure_channel(self._tunnel.target, list(options.items()))
         if path.via:
             # This is what gRPC makes of grpc.http_proxy, an option that the variable no_proxy can cancel.
             options["grpc.http_connect_server"] = relay_target(path.node)
             options["grpc.default_authority"] = options["grpc.ssl_target_name_override"] = path.address
-        if self._certs is None:
+        if trust is None:
             return grpc.insecure_channel(path.via or path.address, list(options.items()))
-        return grpc.secure_channel(path.via or path.address, self._certs.credentials(), list(options.items()))
+        credentials = grpc.ssl_channel_credentials(*trust.files)
+        return grpc.secure_channel(path.via or path.address, credentials, list(options.items()))
 
     def explain(self, error: grpc.RpcError, on_trial: bool = False) -> ErrorDetail:
         """Describe a failed call. A path that is on trial may lead to some other service."""
@@ -82,6 +94,11 @@ class Link:
         if (why := node_detail(error)) is not None:
             return why
         why = transport_detail(error, str(self.path))
+        if self._tunnel and (cause := self._tunnel.failure) and why.reason == "unavailable":
+            why.message, hint = f"{self.path}: {cause}", tls_hint(str(cause))
+            # A call that had a connection may have left before the handshake that has failed.
+            if (hint or isinstance(cause, Untrusted)) and never_connected(error):
+                why.reason, why.hint, why.outcome = "unauthenticated", hint, OUTCOME_NOT_APPLIED
         if on_trial and why.reason in ("unsupported", "permission_denied"):
             why.reason, why.retryable = "unavailable", True
         return why
@@ -93,6 +110,8 @@ class Link:
             channel, self._channel = self._channel, None
         if channel is not None:
             channel.close()
+            if self._tunnel is not None:
+                self._tunnel.close()
 
 
 @dataclass(frozen=True)
