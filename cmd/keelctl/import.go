@@ -59,7 +59,7 @@ A job's positions are written last; start its workers once the import has succee
   keelctl import orders.csv shop spent --key-column customer --value-column cents --kind reducing --function sum --value-type int64
   keelctl import users.jsonl shop users --key-column id --value-column . --kind value --value-type json`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := o.check(cmd, args); err != nil {
+			if err := o.check(a, cmd, args); err != nil {
 				return usage(err)
 			}
 			return a.runImport(cmd, args[0], o)
@@ -71,13 +71,14 @@ A job's positions are written last; start its workers once the import has succee
 	f.BoolVar(&o.importer.DryRun, "dry-run", false, "check the records and write nothing; declarations and accumulators are not checked")
 	f.BoolVar(&o.importer.Append, "append", false, "add an export to list, reducing and aggregating states that have data")
 	f.StringVar(&o.eventTime, "event-time", "", "time of the records under a TTL in event time, as RFC 3339 or milliseconds (default: now)")
-	f.StringSliceVar(&o.columns.Key, "key-column", nil, "column or field of the key; several make a tuple (default key)")
+	f.StringSliceVar(&o.columns.Key, "key-column", nil, "column or field of the key, such as id or data.id; several make a tuple (default key)")
 	f.StringSliceVar(&o.columns.UserKey, "user-key-column", nil, "the same for the user key of a map (default userKey)")
 	f.StringSliceVar(&o.columns.Value, "value-column", nil, "column or field of the value; several make a JSON object; . is a whole JSON line (default value)")
 	f.StringVar(&o.columns.Namespace, "namespace-column", "", "column or field of the namespace (default namespace, if present)")
 	f.BoolVar(&o.columns.NoNamespace, "no-namespace", false, "ignore a column or field that is named namespace")
 	f.StringVar(&o.badRows, "bad-rows", "", "write rows that cannot be read to this `file`, and continue (default: stop)")
 	o.dialect.register(f)
+	registerTimeFlags(f, &o.columns.Times)
 	f.StringVar((*string)(&o.state.Kind), "kind", "", "declare the state as value, list, map, reducing, aggregating, event-timers or processing-timers")
 	f.StringVar(&o.state.Function, "function", "", "with --kind, as in state declare")
 	for name, t := range map[string]*keel.Type{"key-type": &o.state.KeyType, "user-key-type": &o.state.UserKeyType, "value-type": &o.state.ValueType} {
@@ -86,13 +87,14 @@ A job's positions are written last; start its workers once the import has succee
 	return c
 }
 
-func (o *importFlags) check(cmd *cobra.Command, args []string) (err error) {
+func (o *importFlags) check(a *app, cmd *cobra.Command, args []string) (err error) {
 	given := cmd.Flags().Changed
 	switch {
 	case slices.Contains(args, ""):
 		return errors.New("FILE, KEYSPACE and NAME must not be empty")
 	case len(args) < 3 && slices.ContainsFunc([]string{"kind", "key-column", "user-key-column", "value-column", "namespace-column", "text",
-		"no-namespace", "bad-rows", "columns", "separator", "quotes", "encoding", "decimal-point"}, given):
+		"no-namespace", "bad-rows", "columns", "separator", "quotes", "encoding", "decimal-point",
+		"time-unit", "time-zone"}, given):
 		return errors.New("--kind, --bad-rows and the flags for columns and text need a state: keelctl import FILE KEYSPACE NAME")
 	case o.state.Kind == "" && slices.ContainsFunc([]string{"key-type", "user-key-type", "value-type", "function"}, given):
 		return errors.New("types and --function declare a state; add --kind")
@@ -116,7 +118,7 @@ func (o *importFlags) check(cmd *cobra.Command, args []string) (err error) {
 	o.state.Keyspace, o.state.Name = names[1], names[2]
 	o.importer.ID, o.importer.EventTime = cmp.Or(o.importer.ID, strings.TrimSuffix(filepath.Base(args[0]), ".gz")), time.Now()
 	if o.format, err = fileFormat(o.format, args[0]); err == nil && given("event-time") {
-		o.importer.EventTime, err = parseEventTime("--event-time", o.eventTime)
+		o.importer.EventTime, err = a.parseEventTime("--event-time", o.eventTime)
 	}
 	return err
 }

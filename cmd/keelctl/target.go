@@ -78,7 +78,7 @@ func (a *app) dataCommand(v verb) *cobra.Command {
 			ctx, cancel := a.bounded(cmd.Context())
 			defer cancel()
 			if t.given("event-time") {
-				at, err := parseEventTime("--event-time", eventTime)
+				at, err := a.parseEventTime("--event-time", eventTime)
 				if err != nil {
 					return err
 				}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -41,11 +40,9 @@ func (t *target) openTimers(ctx context.Context) (timerSet, error) {
 }
 
 func (a *app) parseTimerTime(flag, text string) (time.Time, error) {
-	at, err := parseEventTime(flag, text)
+	at, err := a.parseEventTime(flag, text)
 	if err == nil && (at.Before(time.UnixMilli(0)) || at.After(time.UnixMilli(ttl.MaxEventTimeMs))) {
 		err = usage(fmt.Errorf("%s %q: use a time from 1970 to the year 9999; a number counts milliseconds", flag, text))
-	} else if ms := at.UnixMilli(); ms >= 1e9 && ms < 1e10 && !strings.Contains(text, "T") {
-		a.prose("%s %d is in 1970, because a number counts milliseconds; for seconds, append 000", flag, ms)
 	}
 	return at, err
 }

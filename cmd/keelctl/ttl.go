@@ -127,8 +127,11 @@ func ttlFields(t *keel.TTL) record {
 
 const ttlOptionColumns = "ttlMs ttlUpdate ttlVisibility ttlTime ttlIdleMs ttlCleanup ttlIncremental ttlCompactionPeriodMs"
 
-func parseEventTime(what, text string) (time.Time, error) {
+func (a *app) parseEventTime(what, text string) (time.Time, error) {
 	if ms, err := strconv.ParseInt(text, 10, 64); err == nil {
+		if ms >= 1e9 && ms < 1e10 {
+			a.prose("%s %d is in 1970, because a number counts milliseconds; for seconds, append 000", what, ms)
+		}
 		return time.UnixMilli(ms), nil
 	}
 	t, err := time.Parse(time.RFC3339, text)
@@ -147,7 +150,7 @@ func (a *app) stateWatermark() *cobra.Command {
 			if len(args) == 1 {
 				return a.printWatermark(cmd.Context(), args[0])
 			}
-			t, err := parseEventTime("TIME", args[1])
+			t, err := a.parseEventTime("TIME", args[1])
 			if err != nil {
 				return err
 			}

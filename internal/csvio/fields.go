@@ -108,10 +108,7 @@ func (r *Reader) continued(first line) (fields []string, source string, _ *LineE
 			}
 		}
 		if r.options.Quotes == QuotesDetect && r.couldBeRows(lines) {
-			bad := first.refuse(fmt.Sprintf("the quotation marks on this line and on line %d are ambiguous: "+
-				"they enclose one cell, or they are text and each line is a row", l.number))
-			bad.Source, bad.Quoting = "", true
-			return nil, "", bad
+			return nil, "", ambiguous(lines)
 		}
 		return fields, string(text), nil
 	}
@@ -145,4 +142,11 @@ func (r *Reader) couldBeRows(lines []line) bool {
 	}
 	doubled := func(l line) bool { return strings.Contains(l.text, `""`) }
 	return rows > others && !slices.ContainsFunc(lines, doubled)
+}
+
+func ambiguous(lines []line) *LineError {
+	bad := lines[0].refuse(fmt.Sprintf("the quotation marks on this line and on line %d are ambiguous: "+
+		"they enclose one cell, or they are text and each line is a row", lines[len(lines)-1].number))
+	bad.Source, bad.Quoting = "", true
+	return bad
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -12,12 +13,14 @@ const (
 	separators = ",;\t|"
 	// maxTitleLines is how many lines with text may come before the header.
 	maxTitleLines = 100
+	// maxWrappedLines is how many line breaks the cells of a header may have.
+	maxWrappedLines = 1000
 )
 
 // Header is the line that names the columns.
 type Header struct {
 	Line int64
-	// Text is the line as written. Below is the first line after it that is not empty.
+	// Text is the header as written. Below is the first line after it that is not empty.
 	Text, Below string
 	// Titled says that other text comes before it.
 	Titled    bool
@@ -48,7 +51,8 @@ func (r *Reader) useNames(columns []string) error {
 	if err == nil && len(fitting) > 1 && len(names) > 1 {
 		fitting = slices.DeleteFunc(fitting, func(separator rune) bool {
 			r.separator = separator
-			fields, q := r.split(first.text)
+			whole, _ := r.wrapped(first)
+			fields, q := r.split(whole.text)
 			return q == wellQuoted && (len(fields) < len(names) || filled(fields) > len(names)) || q == quoteStray || len(fields) == 0
 		})
 		if len(fitting) == 0 {
@@ -78,19 +82,49 @@ func (r *Reader) findHeader(columns []string) error {
 			return err
 		}
 		for _, r.separator = range r.candidates() {
-			names, _ := r.split(strings.TrimPrefix(l.text, "\ufeff")) // a title need not be CSV
+			whole, lines := r.wrapped(l)
+			names, _ := r.split(strings.TrimPrefix(whole.text, "\ufeff")) // a title need not be CSV
 			missing := slices.DeleteFunc(slices.Clone(columns), func(c string) bool { return len(find(names, c)) > 0 })
 			if len(missing) == 0 {
-				r.header = Header{Line: l.number, Text: l.text, Titled: titles > 0}
-				return r.useHeader(l, names, columns)
+				r.header = Header{Line: l.number, Text: whole.text, Titled: titles > 0}
+				r.lines.ahead = r.lines.ahead[len(lines)-1:]
+				err := r.useHeader(whole, names, columns)
+				if err == nil && len(lines) > 1 && r.options.Quotes == QuotesDetect && r.couldBeRows(lines) {
+					return ambiguous(lines)
+				}
+				return err
 			}
 			if len(missing) < fewest {
 				fewest = len(missing)
-				closest = l.refuse(fmt.Sprintf("the header lacks the column %q (needed: %s)", missing[0], strings.Join(columns, ", ")))
+				closest = whole.refuse(fmt.Sprintf("the header lacks the column %q (needed: %s)", missing[0], strings.Join(columns, ", ")))
 			}
 		}
 	}
 	return closest
+}
+
+// wrapped joins a line with those that continue its quoted cells, and also returns them all. They stay unread.
+// If no valid row results, the line stands alone.
+func (r *Reader) wrapped(first line) (whole line, lines []line) {
+	whole, lines = first, []line{first}
+	_, q := r.split(strings.TrimPrefix(first.text, "\ufeff"))
+	text := []byte(first.text)
+	for q == quoteOpen && len(lines) <= maxWrappedLines && len(text) < r.lines.size {
+		l, err := r.lines.next()
+		if err != nil {
+			break // next returns it again
+		}
+		lines, text = append(lines, l), append(append(text, '\n'), l.text...)
+		if closingQuote(l.text) >= 0 {
+			_, q = r.split(strings.TrimPrefix(string(text), "\ufeff"))
+		}
+	}
+	r.lines.putBack(slices.Clone(lines[1:])...)
+	if q != wellQuoted || len(text) >= r.lines.size {
+		return first, lines[:1]
+	}
+	whole.text = string(text)
+	return whole, lines
 }
 
 func (r *Reader) useHeader(l line, names, columns []string) error {
@@ -131,14 +165,18 @@ func (r *Reader) Optional(column string) int {
 	return len(r.columns) - 1
 }
 
+var lineBreak = regexp.MustCompile(`\s*[\r\n]\s*`)
+
+func unwrap(name string) string { return lineBreak.ReplaceAllString(name, " ") }
+
 // find returns the positions of a column: exact matches, or else those that differ
-// only in letter case and surrounding spaces.
+// only in letter case and surrounding spaces, or have a line break for a space.
 func find(names []string, column string) []int {
 	var exact, loose []int
 	for i, name := range names {
 		if name == column {
 			exact = append(exact, i)
-		} else if strings.EqualFold(trim(name), column) {
+		} else if strings.EqualFold(unwrap(trim(name)), unwrap(column)) {
 			loose = append(loose, i)
 		}
 	}

@@ -67,11 +67,13 @@ func (l *lineReader) peek(n int) []byte {
 // endsInCR says that the first line ends in a carriage return alone. Only then does
 // one end a line, so that line numbers of other files are those that an editor shows.
 func (l *lineReader) endsInCR() bool {
-	for n := 1; ; n++ {
+	const wrappedBytes = 4 << 10 // so far, a line feed within quotation marks is taken for part of a cell
+	for n, quoted := 1, false; ; n++ {
 		b := l.peek(n)
-		if len(b) < n || b[n-1] == '\n' {
+		if len(b) < n || b[n-1] == '\n' && (!quoted || n > wrappedBytes || b[n-2] == '\r') {
 			return false
 		}
+		quoted = quoted != (b[n-1] == '"')
 		if b[n-1] != '\r' && bytes.HasSuffix(b[:n-1], []byte{'\r'}) {
 			return true
 		}

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	keel "github.com/keelstate/keelstate/client"
-	"github.com/keelstate/keelstate/internal/state/ttl"
 	"github.com/keelstate/keelstate/keygroup"
 )
 
@@ -24,6 +23,9 @@ type Columns struct {
 	Namespace           string
 	// NoNamespace ignores the default namespace column.
 	NoNamespace bool
+	Times       Times
+	// doubtUnit hears of times that look like seconds. It is nil for an export, whose unit is certain.
+	doubtUnit func(string)
 }
 
 // wholeLine as the value column takes a line of JSON as it is.
@@ -39,6 +41,9 @@ func (c Columns) namespaceTaken() bool {
 
 // resolve fills in the defaults and checks the columns against a state.
 func (c Columns) resolve(d keel.Declaration) (Columns, error) {
+	if c.Times != (Times{}) && !isTimers(d.Kind) {
+		return c, invalid("--time-unit, --time-zone", "only timers have times; leave them out")
+	}
 	for _, p := range []struct {
 		names        *[]string
 		flag, preset string
@@ -65,6 +70,8 @@ func invalid(field, hint string) error {
 // row is the current line of an input.
 type row interface {
 	value(column string, t keel.Type) (any, error)
+	// plainText returns a column as text, or "" if it is none.
+	plainText(column string) string
 	// member returns a column as JSON.
 	member(column string) (string, error)
 }
@@ -119,14 +126,17 @@ func (c Columns) keys(r row, d *keel.Declaration, hasNamespace bool) (it keel.Ra
 
 // value reads an item's value. That of a timer is its time.
 func (c Columns) value(r row, d *keel.Declaration) ([]byte, error) {
-	b, err := encode(r, c.Value, d.ValueType, maxValueBytes)
-	if err != nil || !isTimers(d.Kind) {
-		return b, err
+	if !isTimers(d.Kind) {
+		return encode(r, c.Value, d.ValueType, maxValueBytes)
 	}
-	if ms, err := keel.Int64.Decode(b); err != nil || ms < 0 || ms > ttl.MaxEventTimeMs {
-		return nil, fmt.Errorf("%q: give a timer's time as an int64 of milliseconds, from 1970 to the year 9999", c.Value[0])
+	ms, doubt, err := c.Times.read(r, c.Value[0])
+	if err != nil {
+		return nil, fmt.Errorf("%q: %w", c.Value[0], err)
 	}
-	return b, nil
+	if doubt != "" && c.doubtUnit != nil {
+		c.doubtUnit(doubt)
+	}
+	return keel.Int64.Encode(ms)
 }
 
 // records returns the next item of one state and its line, or io.EOF.

@@ -77,6 +77,8 @@ func (r *csvRow) value(column string, t keel.Type) (any, error) {
 	return fromText(t, cell)
 }
 
+func (r *csvRow) plainText(column string) string { return r.Field(r.at[column]) }
+
 func (r *csvRow) member(column string) (string, error) {
 	v, err := r.value(column, keygroup.String)
 	return string(appendValue(nil, v)), err
@@ -114,6 +116,8 @@ func (f Dialect) open(in io.Reader, names []string) (*csvio.Reader, error) {
 	switch bad, ok := errors.AsType[*csvio.LineError](err); {
 	case !ok:
 		return table, err
+	case bad.Quoting:
+		return nil, withQuotesHint(err)
 	case len(f.Names) > 0:
 		return nil, fmt.Errorf("%w; name every column in --columns, and give --separator", err)
 	case !utf8.ValidString(bad.Source) || strings.Contains(bad.Source, "\x00"):
@@ -161,7 +165,7 @@ func csvRecords(in io.Reader, d keel.Declaration, c Columns, f Dialect, note fun
 			}
 			return it, 0, withQuotesHint(err)
 		}
-		if (f.Text == "" || f.Text == TextTrim) && strings.TrimPrefix(r.Text, "\ufeff") == strings.TrimPrefix(header.Text, "\ufeff") {
+		if (f.Text == "" || f.Text == TextTrim) && sameRow(r.Source, header.Text) {
 			return it, 0, r.Refuse("it repeats the header; remove it, or import it with --text keep")
 		}
 		if it, err = r.item(&d, c, nulls); err != nil {
@@ -173,6 +177,10 @@ func csvRecords(in io.Reader, d keel.Declaration, c Columns, f Dialect, note fun
 		}
 		return it, r.Line, nil
 	}, headerText, nil
+}
+
+func sameRow(row, header string) bool {
+	return strings.ReplaceAll(strings.TrimPrefix(row, "\ufeff"), "\r\n", "\n") == strings.TrimPrefix(header, "\ufeff")
 }
 
 func withQuotesHint(err error) error {

@@ -124,3 +124,23 @@ func TestOrdinaryFilesAreRead(t *testing.T) {
 		{"key,value\na,x", Dialect{Names: names}, "line 1", "repeats the header"},
 	})
 }
+
+func TestHeaderCellsMayHaveLineBreaks(t *testing.T) {
+	none := Dialect{}
+	checkTables(t, keygroup.String, []tableCase{
+		{"\"unit\nprice\",key,value\n1,a,x", none, "a=x|", ""},
+		{"\ufeffkey;value;\"unit\r\n\r\nprice\";\"net\nsum\"\r\na;x;1;2\r\nb;y", none, "a=x|line 6", "2 fields"},
+		{"key,\"unit\nprice\",value\ra,1,x\rb,2,y\r", none, "a=x|b=y|", ""},
+		{"\"Sales\nreport\",\n\"key\n\",value\na,x", none, "a=x|", ""},
+		{"\"Sales\nkey,value\na,27\"", none, `a=27\|`, ""},
+		{"key,value,\"size\na,x,1\nb,y,27\"\nc,z,2", none, "line 1", "--quotes none"},
+		{"key,\"a\nb\",value\na,1,x\nkey,\"a\nb\",value", none, "a=x|line 4", "repeats the header"},
+		{"\"a\nb\";x", Dialect{Names: []string{"key", "value"}}, "a\nb=x|", ""},
+	})
+	const header = "\"Customer \r\nID\",value"
+	state := keel.Declaration{Kind: keel.KindValue, KeyType: keygroup.String, ValueType: keygroup.String}
+	_, got, err := csvRecords(strings.NewReader(header), state, Columns{Key: []string{"customer id"}}, none, nil)
+	if err != nil || got != strings.ReplaceAll(header, "\r", "") {
+		t.Errorf("a space does not stand for a line break: %q, %v", got, err)
+	}
+}

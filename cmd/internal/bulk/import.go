@@ -56,7 +56,7 @@ func (im *Importer) wrote(err error) error {
 // CSV loads a table into a state. A declaration without a kind names an existing state.
 func (im *Importer) CSV(ctx context.Context, in io.Reader, d keel.Declaration, c Columns, f Dialect) error {
 	return im.keyed(ctx, d, func(d keel.Declaration) (records, error) {
-		next, header, err := csvRecords(in, d, c, f, im.Note)
+		next, header, err := csvRecords(in, d, im.doubting(c), f, im.Note)
 		return im.screened(next, c, f.preamble(header)), err
 	})
 }
@@ -68,7 +68,7 @@ func (im *Importer) JSONLines(ctx context.Context, in io.Reader, d keel.Declarat
 		return err
 	}
 	return im.keyed(ctx, d, func(d keel.Declaration) (records, error) {
-		next, err := r.records(d, c)
+		next, err := r.records(d, im.doubting(c))
 		return im.screened(next, c, f.preamble("")), err
 	})
 }

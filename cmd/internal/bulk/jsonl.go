@@ -64,11 +64,18 @@ func (r *jsonReader) member(column string) (string, error) {
 	if column == wholeLine {
 		return r.line.Text, nil
 	}
-	text, err := r.fields.get(column)
+	text, err := r.fields.find(column)
 	if err == nil && text == "" {
-		err = errors.New("the field is missing; add it, or name your fields with --key-column and --value-column")
+		err = errors.New("the field is missing; add it, or name your fields with --key-column and " +
+			"--value-column; a nested one is named like data.id")
 	}
 	return text, err
+}
+
+func (r *jsonReader) plainText(column string) string {
+	v, _ := r.value(column, keygroup.String)
+	text, _ := v.(string)
+	return text
 }
 
 func (r *jsonReader) value(column string, t keel.Type) (any, error) {
@@ -105,8 +112,8 @@ func (r *jsonReader) item(d *keel.Declaration, c Columns) (it keel.RawItem, err 
 		}
 	}
 	// encode reports repeated fields.
-	namespace, _ := r.fields.get(c.namespace())
-	value, _ := r.fields.get(c.Value[0])
+	namespace, _ := r.fields.find(c.namespace())
+	value, _ := r.fields.find(c.Value[0])
 	if it, err = c.keys(r, d, namespace != "null" && (c.Namespace != "" || r.fields.has(c.namespace()))); err != nil {
 		return it, err
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"sync"
 
 	keel "github.com/keelstate/keelstate/client"
 	"github.com/keelstate/keelstate/internal/csvio"
@@ -51,6 +52,18 @@ func (im *Importer) screened(next records, c Columns, preamble string) records {
 			return it, line, err
 		}
 	}
+}
+
+// doubting makes the columns warn of the first time that looks like seconds.
+func (im *Importer) doubting(c Columns) Columns {
+	var once sync.Once
+	c.doubtUnit = func(doubt string) {
+		once.Do(func() {
+			im.Note("the time " + doubt + "; if the file has seconds, give --time-unit s (after a real run, delete " +
+				"its timers or drop the state, and give a new --id); else confirm it with --time-unit ms")
+		})
+	}
+	return c
 }
 
 func (im *Importer) reject(bad *csvio.LineError, preamble string) error {
