@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -47,13 +48,31 @@ func (b *Batch) takeEventTime(ctx context.Context) {
 // A watermark never goes back. It takes effect after the writes that this goroutine
 // started before, and after the records that the client's Joiners have taken; their
 // rows come with the next Flush. After an error some shards may have it; call it again.
+//
+// With several workers, use Batch.Watermark and Job.AdvanceWatermark. A time that a job of the
+// keyspace with such watermarks has not reached is refused with ErrPrecondition.
 func (k *Keyspace) AdvanceWatermark(ctx context.Context, t time.Time) error {
 	ctx, cancel := k.client.bounded(ctx)
 	defer cancel()
-	newest, err := k.newestInEventTime(ctx)
+	during := k.client.era.Load()
+	newest, states, err := k.newestInEventTime(ctx)
 	if err != nil {
 		return err
 	}
+	slowest, reached, err := k.client.slowestJob(ctx, states, 0)
+	if err != nil {
+		return err
+	}
+	if slowest != "" && t.Truncate(time.Millisecond).After(reached) {
+		return NewError(ErrPrecondition, OutcomeNotApplied, "event_time", fmt.Sprintf("the job %q has not reached it, "+
+			"and would lose state; use Job.AdvanceWatermark, or see what holds it back with: keelctl job partitions",
+			slowest))
+	}
+	return k.sendWatermark(ctx, newest, t, during)
+}
+
+// sendWatermark belongs to the era in which t was worked out, so it does not outlive a rollback.
+func (k *Keyspace) sendWatermark(ctx context.Context, newest uint32, t time.Time, during *era) error {
 	if err := k.client.Ready(ctx); err != nil {
 		return err
 	}
@@ -69,7 +88,10 @@ func (k *Keyspace) AdvanceWatermark(ctx context.Context, t time.Time) error {
 			m.group = &shard.Range.Lo
 			b.Add(m)
 		}
-		_, err = b.Commit(ctx)
+		_, err := b.start(ctx, during).await(ctx)
+		if endedUnapplied(err) { // the session had run out
+			_, err = b.start(ctx, during).await(ctx)
+		}
 		changed := !slices.Equal(shards, k.client.topo.Load().table.Entries())
 		if again := errors.Is(err, ErrWrongRange) || err == nil && changed; !again {
 			return err
@@ -78,27 +100,33 @@ func (k *Keyspace) AdvanceWatermark(ctx context.Context, t time.Time) error {
 }
 
 // newestInEventTime returns a state for the watermark. A shard that knows it knows the older ones too.
-func (k *Keyspace) newestInEventTime(ctx context.Context) (newest uint32, _ error) {
+// It also returns all states of the keyspace.
+func (k *Keyspace) newestInEventTime(ctx context.Context) (newest uint32, _ []Declaration, _ error) {
 	if err := checkName("keyspace", k.name, maxStateNameBytes); err != nil {
-		return 0, err
+		return 0, nil, err
 	}
 	states, err := k.client.States(ctx, k.name)
 	if err != nil {
-		return 0, err
+		return 0, nil, err
 	}
-	for _, d := range slices.DeleteFunc(states, func(d Declaration) bool { return d.TTL == nil || !d.TTL.EventTime }) {
-		newest = max(newest, d.ID)
+	for _, d := range states {
+		if d.TTL != nil && d.TTL.EventTime {
+			newest = max(newest, d.ID)
+		}
 	}
 	if newest == 0 {
-		return 0, NewError(ErrUndeclared, OutcomeNotApplied, k.name, "the keyspace has no state with a TTL in event time; declare one first")
+		return 0, nil, NewError(ErrUndeclared, OutcomeNotApplied, k.name,
+			"the keyspace has no state with a TTL in event time; declare one first")
 	}
-	return newest, nil
+	return newest, states, nil
 }
 
 // Watermark returns the event time that every shard has reached, by which states with a TTL in
 // event time expire. It is zero until all have one. It needs cluster version 4.
 func (k *Keyspace) Watermark(ctx context.Context) (time.Time, error) {
-	newest, err := k.newestInEventTime(ctx)
+	ctx, cancel := k.client.bounded(ctx)
+	defer cancel()
+	newest, _, err := k.newestInEventTime(ctx)
 	if err != nil {
 		return time.Time{}, err
 	}

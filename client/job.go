@@ -66,8 +66,11 @@ type GroupOwner struct {
 // Offsets reads the position as Batch.Record keeps it: for each partition, the first offset
 // that the key group does not have. Another position is ErrInvalid.
 func (g GroupOwner) Offsets() (map[string]uint64, error) {
-	offsets, err := owner.ParseOffsets(g.Position)
-	return offsets, harmless(err)
+	partitions, err := owner.ParsePartitions(g.Position)
+	if err != nil {
+		return nil, harmless(err)
+	}
+	return partitions.Offsets(), nil
 }
 
 // Owners lists those of the key groups that were ever acquired, in order.

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/keelstate/keelstate/api/keelstatepb"
 	"github.com/keelstate/keelstate/keygroup"
 )
@@ -87,10 +89,17 @@ func (c *Client) askGroups(ctx context.Context, q *keelstatepb.Query, groups Key
 
 // askEach calls f with the answers that cover the key groups, in order.
 func (c *Client) askEach(ctx context.Context, state uint32, kind keelstatepb.QueryKind, groups KeyGroups, f func(groupAnswer)) error {
+	return c.askEachWith(ctx, &keelstatepb.Query{State: state, Kind: kind}, groups, f)
+}
+
+// askEachWith is askEach for any query. All shards together have the time of one call.
+func (c *Client) askEachWith(ctx context.Context, q *keelstatepb.Query, groups KeyGroups, f func(groupAnswer)) error {
+	ctx, cancel := c.bounded(ctx)
+	defer cancel()
 	rest, err := c.keyGroups(ctx, groups)
 	for err == nil && !rest.Empty() {
 		var a groupAnswer
-		if a, err = c.askGroups(ctx, &keelstatepb.Query{State: state, Kind: kind}, rest, 0); err == nil {
+		if a, err = c.askGroups(ctx, proto.CloneOf(q), rest, 0); err == nil {
 			f(a)
 			rest.Lo = a.covered.Hi
 		}

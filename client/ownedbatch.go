@@ -1,9 +1,11 @@
 package keel
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"time"
@@ -29,12 +31,17 @@ type ownedBatch struct {
 	// records has the source of each mutation up to the last one that has any.
 	records []record
 	// first has the lowest offset of each partition, and next the one after the highest.
-	first, next owner.Offsets
+	first, next map[string]uint64
+	// marks has the watermarks, and which partitions are idle.
+	marks owner.Partitions
 	// passes has the newest pass of each partition whose offsets have gone back.
 	passes   map[string]*pass
 	position *position
 	flush    bool
 }
+
+// reads reports whether the batch says anything about a partition.
+func (o *ownedBatch) reads() bool { return o.next != nil || o.marks != nil }
 
 // sourceOffset is an offset plus 1 in a partition, or zero for none.
 type sourceOffset struct {
@@ -64,10 +71,13 @@ func (b *Batch) Record(partition string, offset uint64, ms ...Mutation) *Batch {
 	case offset == math.MaxUint64:
 		b.check(invalid("offset", "it is too high; was a negative number converted?"), len(b.mutations))
 	case o.next == nil:
-		o.first, o.next = owner.Offsets{}, owner.Offsets{}
+		o.first, o.next = map[string]uint64{}, map[string]uint64{}
 	}
 	if b.err != nil {
 		return b
+	}
+	if mark := o.marks[partition]; mark.Idle {
+		o.marks[partition] = owner.Partition{Watermark: mark.Watermark}
 	}
 	next, known := o.next[partition]
 	from := record{sourceOffset{partition, offset + 1}, o.passOf(partition, offset, next)}
@@ -118,11 +128,14 @@ type ownedWrite struct {
 
 func (o *Owner) start(ctx context.Context, b *Batch, during *era) *Pending {
 	own := b.owned
-	w := &ownedWrite{owner: o, given: len(b.mutations), moves: own.next != nil || own.position != nil}
+	w := &ownedWrite{owner: o, given: len(b.mutations), moves: own.reads() || own.position != nil}
 	p := &Pending{client: b.client, era: during, owned: w}
 	turnErr := o.takeTurn(ctx)
 	if turnErr == nil {
 		defer func() { <-o.turn }()
+		if own.marks != nil {
+			turnErr = o.requireVersion5(ctx, "a partition's watermark")
+		}
 	}
 	b.takeEventTime(ctx)
 	o.mu.Lock()
@@ -151,17 +164,17 @@ func (o *Owner) checkLocked(b *Batch) error {
 		return b.err
 	case b.sessionless:
 		return invalid("batch", "the batches of an owner are kept in order by the session; leave out WithoutSession")
-	case own.position != nil && (own.next != nil || o.read != nil):
+	case own.position != nil && (own.reads() || o.read != nil):
 		return invalid("position", "the owner keeps offsets; use either Record or SetPosition in a job")
 	}
 	for partition, first := range b.owned.first {
-		if first+1 == o.read[partition] {
+		if first+1 == o.read[partition].Next {
 			return invalid("offset", fmt.Sprintf("partition %.100q goes back to %d, the last record of an earlier "+
 				"batch; put all mutations of a record in one batch", partition, first))
 		}
-		if first < o.read[partition] {
+		if first < o.read[partition].Next {
 			return invalid("offset", fmt.Sprintf("partition %.100q goes back from %d to %d; put all mutations of a record in one batch, and call Reload before you read again",
-				partition, o.read[partition]-1, first))
+				partition, o.read[partition].Next-1, first))
 		}
 	}
 	return nil
@@ -173,11 +186,31 @@ type plan struct {
 	sent *Batch
 	// to is the position of key groups that are not ahead of it; nil for a batch without one.
 	to *position
-	// after has the index in positions that follows each position met.
-	after     map[*position]uint32
+	// after has what follows each position met.
+	after     map[zoned]*successor
 	positions []*position
 	groups    []keygroup.Group
 	replaced  map[int]groupPlace
+}
+
+// successor is a position after a batch. Its index in the plan's positions is -1 until a mutation needs it.
+type successor struct {
+	*position
+	index int
+}
+
+// readWith returns what the owner has read after a batch.
+func (p *progress) readWith(own *ownedBatch) owner.Partitions {
+	read := make(owner.Partitions, max(len(p.read), len(own.next)))
+	maps.Copy(read, p.read)
+	for name, next := range own.next {
+		read[name] = owner.Partition{Next: next, Watermark: read[name].Watermark, Scope: p.scopes.Of(name)}
+	}
+	for name, mark := range own.marks {
+		read[name] = owner.Partition{Next: read[name].Next, Watermark: max(read[name].Watermark, mark.Watermark),
+			Idle: mark.Idle, Scope: p.scopes.Of(name)}
+	}
+	return read
 }
 
 // planLocked returns the batch to send, and takes it as applied.
@@ -188,12 +221,12 @@ func (o *Owner) planLocked(b *Batch, w *ownedWrite) (*Batch, error) {
 	own := b.owned
 	p := plan{Owner: o, to: own.position, groups: make([]keygroup.Group, len(b.mutations)),
 		sent: &Batch{client: b.client, preconditions: b.preconditions, atomic: b.atomic, claim: o.claim(o.step + 1), mutations: make([]Mutation, len(b.mutations))}}
-	if own.next != nil || own.flush && o.read != nil {
-		read := o.read.Merged(own.next)
+	if own.reads() || own.flush && o.read != nil {
+		read := o.readWith(own)
 		p.to = &position{bytes: read.Encode(), offsets: read, own: true}
 	}
 	if w.moves = p.to != nil; w.moves {
-		p.after, p.replaced = map[*position]uint32{}, make(map[int]groupPlace, min(len(b.mutations), o.groups.Len()))
+		p.after, p.replaced = map[zoned]*successor{}, make(map[int]groupPlace, min(len(b.mutations), o.groups.Len()))
 	}
 	for i := range b.mutations {
 		var from record
@@ -224,8 +257,8 @@ func (o *Owner) planLocked(b *Batch, w *ownedWrite) (*Batch, error) {
 	if p.to.own {
 		o.read = p.to.offsets
 	}
-	for at, old := range p.replaced {
-		o.places[at] = groupPlace{o.step, p.positions[p.after[old.position]]}
+	for at := range p.replaced {
+		o.places[at] = groupPlace{o.step, p.positions[p.successor(at).index]}
 	}
 	return p.sent, nil
 }
@@ -260,12 +293,17 @@ func (p *plan) place(i int, m Mutation, from record) error {
 	}
 	at := int(g - p.Owner.groups.Lo)
 	old := p.places[at]
-	if from.next != 0 && !old.own && from.next <= old.offsets[from.partition] {
+	if from.next != 0 && p.scopes.Divided() {
+		if err := p.checkScope(from.partition, g); err != nil {
+			return err
+		}
+	}
+	if from.next != 0 && !old.own && from.next <= old.offsets[from.partition].Next {
 		return nil
 	}
 	m.pb = copyMutation(m.pb, uint32(i))
 	if m.pb.Follows = old.step; p.to != nil {
-		if m.pb.Position, err = p.following(old.position); err != nil {
+		if m.pb.Position, err = p.following(at); err != nil {
 			return err
 		}
 		p.replaced[at] = old
@@ -277,29 +315,40 @@ func (p *plan) place(i int, m Mutation, from record) error {
 	return nil
 }
 
-// following returns the index of the position that a key group has after the batch.
-func (p *plan) following(old *position) (uint32, error) {
-	if i, known := p.after[old]; known {
-		return i, nil
+// successor returns the position that a place has after the batch.
+func (p *plan) successor(at int) *successor {
+	group := uint32(p.Owner.groups.Lo) + uint32(at)
+	old := zoned{p.places[at].position, p.scopes.Zone(group)}
+	if next := p.after[old]; next != nil {
+		return next
 	}
-	next := p.to
-	if p.to.own && old.err != nil {
-		return 0, old.err
+	next := &successor{p.to, -1}
+	if p.to.own && (!old.own || p.scopes.Divided()) { // a former owner may have read further
+		if merged := old.offsets.After(p.to.offsets, group); !maps.Equal(merged, p.to.offsets) {
+			next.position = &position{bytes: merged.Encode(), offsets: merged}
+		}
 	}
-	if p.to.own && !old.own && !p.to.offsets.Covers(old.offsets) { // a former owner had read further
-		merged := old.offsets.Merged(p.to.offsets)
-		next = &position{bytes: merged.Encode(), offsets: merged}
+	p.after[old] = next
+	return next
+}
+
+// following adds the successor of a place to the request, and returns its index.
+func (p *plan) following(at int) (uint32, error) {
+	if err := p.places[at].err; p.to.own && err != nil {
+		return 0, err
 	}
-	i := slices.Index(p.positions, next)
-	if i < 0 {
+	next := p.successor(at)
+	if next.index < 0 {
+		next.index = slices.IndexFunc(p.positions, func(q *position) bool { return bytes.Equal(q.bytes, next.bytes) })
+	}
+	if next.index < 0 {
 		if err := owner.CheckPosition("position", next.bytes); err != nil {
 			return 0, err
 		}
-		i, p.positions = len(p.positions), append(p.positions, next)
+		next.index, p.positions = len(p.positions), append(p.positions, next.position)
 		p.sent.claim.Positions = append(p.sent.claim.Positions, next.bytes)
 	}
-	p.after[old] = uint32(i)
-	return uint32(i), nil
+	return uint32(next.index), nil
 }
 
 // advanceIdle takes key groups along that the batch has no mutation for, if their time has come.
@@ -309,7 +358,7 @@ func (p *plan) advanceIdle() error {
 		return nil
 	}
 	for room := min(idlePerBatch, maxRequestMutations-len(p.sent.mutations)); room > 0 && p.idle < len(p.places); p.idle++ {
-		if _, touched := p.replaced[p.idle]; touched || p.places[p.idle].offsets.Covers(p.to.offsets) {
+		if _, touched := p.replaced[p.idle]; touched || bytes.Equal(p.places[p.idle].bytes, p.successor(p.idle).bytes) {
 			continue
 		}
 		p.sent.mutations, room = append(p.sent.mutations, Mutation{}), room-1

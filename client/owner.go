@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"sync"
 	"time"
@@ -30,13 +29,15 @@ type Owner struct {
 	// turn holds one token for who plans and sends a batch, so that batches leave in the order
 	// of their steps.
 	turn chan struct{}
+	// upgraded says that the cluster was seen at version 5. The turn guards it.
+	upgraded bool
 
 	mu sync.Mutex
 	progress
 	step     uint64 // the newest one given
 	loadedAt uint64 // the step of the last Reload
 	// loaded has the places as that has read them.
-	loaded []groupPlace
+	loaded progress
 	// failed is returned by every batch: for ever if it is ErrFenced, else until Reload.
 	failed *Error
 	// latest is the newest batch with a position.
@@ -46,8 +47,10 @@ type Owner struct {
 // progress is where the key groups are if all batches so far are applied.
 type progress struct {
 	places []groupPlace // by key group, from the first owned one
-	// read has the offsets after the records of all batches.
-	read owner.Offsets
+	// read has the offsets and watermarks of all batches.
+	read owner.Partitions
+	// scopes are those that the places declare.
+	scopes owner.Scopes
 	// idle is the next place that gets an idle key group's position, once the time has come.
 	idle   int
 	idleAt time.Time
@@ -61,15 +64,38 @@ type groupPlace struct {
 // position is immutable, and shared by the key groups that are at it.
 type position struct {
 	bytes   []byte
-	offsets owner.Offsets
+	offsets owner.Partitions
 	err     error // why bytes are not offsets
 	// own says that offsets are what progress.read once was, so that it covers them.
 	own bool
 }
 
 func positionOf(bytes []byte) *position {
-	offsets, err := owner.ParseOffsets(bytes)
+	offsets, err := owner.ParsePartitions(bytes)
 	return &position{bytes: bytes, offsets: offsets, err: harmless(err)}
+}
+
+// positionSet gives equal bytes one position.
+type positionSet map[string]*position
+
+func (s positionSet) of(bytes []byte) *position {
+	if s[string(bytes)] == nil {
+		s[string(bytes)] = positionOf(bytes)
+	}
+	return s[string(bytes)]
+}
+
+func (s positionSet) scopes() (scopes owner.Scopes) {
+	for _, p := range s {
+		scopes.Add(p.offsets)
+	}
+	return scopes
+}
+
+// zoned stands for the key groups that are at one position and in the scopes of the same partitions.
+type zoned struct {
+	*position
+	zone int
 }
 
 // KeyGroups are those that were acquired.
@@ -117,8 +143,11 @@ func (o *Owner) Has(key any, partition string, offset uint64) (bool, error) {
 	if o.failed != nil {
 		return false, o.failed.clone()
 	}
+	if err := o.checkScope(partition, g); err != nil {
+		return false, err
+	}
 	at := o.places[g-o.groups.Lo]
-	return at.err == nil && offset < max(at.offsets[partition], o.read[partition]), at.err
+	return at.err == nil && offset < max(at.offsets[partition].Next, o.read[partition].Next), at.err
 }
 
 // Position returns the position of a key group after the batches that were started. It is
@@ -134,23 +163,33 @@ func (o *Owner) Position(g keygroup.Group) []byte {
 
 // Offset returns where to read a partition of the source next: the lowest offset that any
 // owned key group lacks, or 0. It fails if the job's positions were not made by Batch.Record.
+// If the source is divided by key group, say so with DeclarePartitions; then only those count.
 // From a failed batch until Reload, it goes back to what was last read from the cluster, so that
 // it never passes a record that is not stored.
 func (o *Owner) Offset(partition string) (uint64, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	known := o.progress
+	return o.knownLocked().offset(o.groups.Lo, partition)
+}
+
+func (o *Owner) knownLocked() *progress {
 	if o.failed != nil && errors.Is(o.failed, ErrPosition) {
-		known = progress{places: o.loaded}
+		return &o.loaded
 	}
-	lowest := uint64(math.MaxUint64)
-	for _, p := range known.places {
-		if p.err != nil {
-			return 0, p.err
+	return &o.progress
+}
+
+func (p *progress) offset(first keygroup.Group, partition string) (uint64, error) {
+	lowest, found, scope := uint64(0), false, p.scopes.Of(partition)
+	for i, at := range p.places {
+		if at.err != nil {
+			return 0, at.err
 		}
-		lowest = min(lowest, p.offsets[partition])
+		if next := at.offsets[partition].Next; scope.Admits(uint32(first)+uint32(i)) && (!found || next < lowest) {
+			lowest, found = next, true
+		}
 	}
-	return max(lowest, known.read[partition]), nil
+	return max(lowest, p.read[partition].Next), nil
 }
 
 // Batch starts a batch whose mutations must be in the owner's key groups.
@@ -186,6 +225,8 @@ func (o *Owner) eachGroup(ctx context.Context, batch func() *Batch, op func(keyg
 // Flush gives every key group the offsets of all records so far. If it succeeds, all batches with
 // a position were applied, and the worker was still the owner. Call it at the end of the input.
 func (o *Owner) Flush(ctx context.Context) error {
+	ctx, cancel := o.job.h.client.bounded(ctx)
+	defer cancel()
 	return o.eachGroup(ctx, func() *Batch {
 		b := o.Batch()
 		b.owned.flush = true
@@ -245,24 +286,27 @@ func (o *Owner) load(ctx context.Context, step uint64) error {
 	if err != nil {
 		return err
 	}
-	loaded, shared := progress{idleAt: time.Now().Add(idleAdvance)}, map[string]*position{}
+	loaded, shared := progress{idleAt: time.Now().Add(idleAdvance)}, positionSet{}
 	for _, g := range stored {
 		if g.worker != o.worker {
 			break
 		}
-		if shared[string(g.Position)] == nil {
-			shared[string(g.Position)] = positionOf(g.Position)
-		}
-		loaded.places = append(loaded.places, groupPlace{g.step, shared[string(g.Position)]})
+		loaded.places = append(loaded.places, groupPlace{g.step, shared.of(g.Position)})
 	}
+	loaded.scopes = shared.scopes()
 	if len(loaded.places) != o.groups.Len() {
 		return newError(ErrFenced, OutcomeNotApplied, "another worker has just acquired one of the key groups, or the cluster was rolled back; stop this worker")
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.progress, o.failed, o.latest, o.loadedAt = loaded, nil, nil, step
-	o.loaded = slices.Clone(loaded.places)
+	o.storedLocked(loaded, step)
 	return nil
+}
+
+// storedLocked takes in the places that the cluster has at a step.
+func (o *Owner) storedLocked(stored progress, step uint64) {
+	o.progress, o.failed, o.latest, o.loadedAt = stored, nil, nil, step
+	o.loaded = progress{places: slices.Clone(stored.places), scopes: stored.scopes}
 }
 
 func (e *Error) clone() *Error { return new(*e) }

@@ -8,4 +8,6 @@
 //	OW1  Within an incarnation, a key group's token only rises, and each token has one worker.
 //	OW2  A write is admitted only for the record's worker, token and incarnation, at its step.
 //	OW3  Acquiring keeps the position, and repeating it changes nothing.
+//	OW4  A key group's offset rises only while it is in the partition's scope, so a wrong scope loses nothing.
+//	OW5  The watermark passes no key group without a partition, and no partition that is not idle.
 package owner

@@ -12,62 +12,121 @@ import (
 )
 
 const (
-	offsetsMagic   = "KSO"
-	offsetsVersion = 1
+	offsetsMagic = "KSO"
+	// plainVersion has only offsets. It is written whenever it suffices, because released clients read no other.
+	plainVersion, markedVersion = 1, 2
+
+	hasWatermark, isIdle, hasScope = 1, 2, 4
+	// maxWatermark is the end of the year 9999.
+	maxWatermark = 253_402_300_800_000
 )
 
-// Offsets is the position that the clients keep: for each partition of a source, the first
-// offset that a key group does not have yet. It has no zeros.
-type Offsets map[string]uint64
+// Partition is how far a key group has come in one partition of a source.
+type Partition struct {
+	// Next is the first offset that the key group lacks.
+	Next uint64
+	// Watermark is in milliseconds since 1970, plus 1. It is 0 before the first one.
+	Watermark uint64
+	Idle      bool
+	Scope     Scope
+}
 
-// Merged returns the higher offset of each partition.
-func (o Offsets) Merged(other Offsets) Offsets {
-	out := make(Offsets, max(len(o), len(other)))
-	maps.Copy(out, o)
-	for partition, next := range other {
-		out[partition] = max(out[partition], next)
+// Partitions is the position that the clients keep, by name. No element is zero.
+type Partitions map[string]Partition
+
+// After returns the position of a key group that has all that its owner has read (OW4).
+func (ps Partitions) After(read Partitions, group uint32) Partitions {
+	out := make(Partitions, max(len(ps), len(read)))
+	maps.Copy(out, ps)
+	for name, p := range read {
+		if old := ps[name]; p.Scope.Admits(group) {
+			p.Next, p.Watermark = max(p.Next, old.Next), max(p.Watermark, old.Watermark)
+			out[name] = p
+		}
 	}
 	return out
 }
 
-// Covers reports whether no offset of other is higher.
-func (o Offsets) Covers(other Offsets) bool {
-	for partition, next := range other {
-		if next > o[partition] {
-			return false
+// Offsets returns the offsets that are not 0.
+func (ps Partitions) Offsets() map[string]uint64 {
+	out := make(map[string]uint64, len(ps))
+	for name, p := range ps {
+		if p.Next != 0 {
+			out[name] = p.Next
 		}
 	}
-	return true
+	return out
 }
 
 // Encode returns the position.
-func (o Offsets) Encode() []byte {
-	b := varint.Append([]byte(offsetsMagic), offsetsVersion)
-	for _, partition := range slices.Sorted(maps.Keys(o)) {
-		b = varint.Append(varint.AppendBytes(b, partition), o[partition])
+func (ps Partitions) Encode() []byte {
+	version := uint64(plainVersion)
+	for _, p := range ps {
+		if p != (Partition{Next: p.Next}) {
+			version = markedVersion
+		}
+	}
+	b := varint.Append([]byte(offsetsMagic), version)
+	for _, name := range slices.Sorted(maps.Keys(ps)) {
+		if b = varint.Append(varint.AppendBytes(b, name), ps[name].Next); version == markedVersion {
+			b = ps[name].appendMarks(b)
+		}
 	}
 	return b
 }
 
-// ParseOffsets reads what Encode has written. An empty position has no offsets. Other bytes
+func (p Partition) appendMarks(b []byte) []byte {
+	flags := len(b)
+	b = append(b, 0)
+	if p.Watermark != 0 {
+		b[flags] |= hasWatermark
+		b = varint.Append(b, p.Watermark-1)
+	}
+	if p.Idle {
+		b[flags] |= isIdle
+	}
+	if p.Scope.Declared() {
+		b[flags] |= hasScope
+		b = varint.Append(b, uint64(p.Scope.Lo), uint64(p.Scope.Hi))
+	}
+	return b
+}
+
+func (p *Partition) readMarks(in *varint.Reader) {
+	flags := in.Number()
+	if p.Idle = flags&isIdle != 0; flags&hasWatermark != 0 {
+		p.Watermark = in.Number() + 1
+	}
+	if flags&hasScope != 0 {
+		p.Scope = Scope{Lo: uint32(in.Number()), Hi: uint32(in.Number())}
+	}
+}
+
+// ParsePartitions reads what Encode has written. An empty position has no partitions. Other bytes
 // are base.ErrInvalid, because a job may store what it likes.
-func ParseOffsets(position []byte) (Offsets, error) {
-	o := Offsets{}
+func ParsePartitions(position []byte) (Partitions, error) {
+	ps := Partitions{}
 	if len(position) == 0 {
-		return o, nil
+		return ps, nil
 	}
 	rest, ours := bytes.CutPrefix(position, []byte(offsetsMagic))
 	in := varint.Reader{Rest: rest}
-	if v := in.Number(); ours && !in.Failed && v != offsetsVersion {
-		return nil, fmt.Errorf("reading offsets of version %d: %w", v, base.ErrFormatVersion)
+	version := in.Number()
+	if ours && !in.Failed && version != plainVersion && version != markedVersion {
+		return nil, fmt.Errorf("reading offsets of version %d: %w", version, base.ErrFormatVersion)
 	}
-	for last := ""; ours && len(in.Rest) > 0; {
-		partition, next := string(in.Bytes()), in.Number()
-		ours = next != 0 && utf8.ValidString(partition) && (len(o) == 0 || partition > last)
-		o[partition], last = next, partition
+	for ours && !in.Failed && len(in.Rest) > 0 {
+		name, p := string(in.Bytes()), Partition{Next: in.Number()}
+		if version == markedVersion {
+			p.readMarks(&in)
+		}
+		ps[name] = p
+		ours = p != Partition{} && utf8.ValidString(name) && p.Watermark <= maxWatermark && p.Scope.Hi <= MaxGroups
 	}
-	if !ours || !in.Done() {
-		return nil, base.Invalid("position", "the job's stored positions are not offsets; keep setting them as bytes, or use another job name")
+	// Encoding it again checks the order, the flags and the version.
+	if !ours || !bytes.Equal(ps.Encode(), position) {
+		return nil, base.Invalid("position",
+			"the job's stored positions are not offsets; keep setting them as bytes, or use another job name")
 	}
-	return o, nil
+	return ps, nil
 }

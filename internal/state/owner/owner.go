@@ -60,7 +60,9 @@ func CheckPosition(field string, position []byte) error {
 		return nil
 	}
 	return &base.Error{Cause: base.ErrTooLarge, Field: field, Ordinal: -1, Hint: fmt.Sprintf(
-		"the position has %d bytes, at most %d; store only the source's offsets, under short names", len(position), MaxPositionBytes)}
+		"the position has %d bytes, at most %d; store only the source's offsets, under short names, and forget the "+
+			"partitions that are gone (Owner.ForgetPartitions, or keelctl job forget)",
+		len(position), MaxPositionBytes)}
 }
 
 // CheckLabel refuses a label that is too long or is not plain text.

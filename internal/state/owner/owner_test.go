@@ -15,7 +15,7 @@ import (
 var rewrite = flag.Bool("rewrite", false, "rewrite golden files")
 
 var (
-	sampleOffsets = Offsets{"": 1, "orders-10": 1 << 40, "orders-2": 300, "é": 7}
+	sampleOffsets = Partitions{"": {Next: 1}, "orders-10": {Next: 1 << 40}, "orders-2": {Next: 300}, "é": {Next: 7}}
 	sampleRecord  = Record{Worker: 1<<64 - 1, Token: 3, Incarnation: 2, Step: 300, AcquiredMs: 1 << 41, CommittedMs: 1<<41 + 5,
 		Label: "0 of 2", Position: []byte("p")}
 )
@@ -31,7 +31,7 @@ func TestGoldenRecordAndOffsets(t *testing.T) {
 	if want, err := os.ReadFile(file); err != nil || got != string(want) {
 		t.Errorf("encoded as\n%s%v", got, err)
 	}
-	if offsets, err := ParseOffsets(sampleOffsets.Encode()); err != nil || !maps.Equal(offsets, sampleOffsets) {
+	if offsets, err := ParsePartitions(sampleOffsets.Encode()); err != nil || !maps.Equal(offsets, sampleOffsets) {
 		t.Errorf("got %v, %v", offsets, err)
 	}
 }
@@ -46,9 +46,9 @@ func TestDamageAndOtherVersionsAreNamed(t *testing.T) {
 	if _, err := ParseRecord([]byte{2}); !errors.Is(err, base.ErrFormatVersion) {
 		t.Errorf("a record of version 2: %v", err)
 	}
-	for position, want := range map[string]error{"KSO\x02": base.ErrFormatVersion, "KSO": base.ErrInvalid, "lsn 7": base.ErrInvalid,
+	for position, want := range map[string]error{"KSO\x03": base.ErrFormatVersion, "KSO": base.ErrInvalid, "lsn 7": base.ErrInvalid,
 		"KSO\x01\x01a\x00": base.ErrInvalid, "KSO\x01\x01b\x01\x01a\x01": base.ErrInvalid, "KSO\x01\x01a": base.ErrInvalid} {
-		if _, err := ParseOffsets([]byte(position)); !errors.Is(err, want) {
+		if _, err := ParsePartitions([]byte(position)); !errors.Is(err, want) {
 			t.Errorf("%q: %v", position, err)
 		}
 	}
@@ -87,11 +87,12 @@ func TestOnlyTheWorkerOfThisIncarnationIsAdmitted(t *testing.T) {
 func FuzzRecordAndOffsets(f *testing.F) {
 	f.Add(sampleRecord.Append(nil))
 	f.Add(sampleOffsets.Encode())
+	f.Add(sampleMarks.Encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if r, err := ParseRecord(b); err == nil && !bytes.Equal(r.Append(nil), b) {
 			t.Errorf("the record %x encodes again as %x", b, r.Append(nil))
 		}
-		if o, err := ParseOffsets(b); err == nil && len(b) > 0 && !bytes.Equal(o.Encode(), b) {
+		if o, err := ParsePartitions(b); err == nil && len(b) > 0 && !bytes.Equal(o.Encode(), b) {
 			t.Errorf("the offsets %x encode again as %x", b, o.Encode())
 		}
 	})
