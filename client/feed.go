@@ -2,8 +2,10 @@ package keel
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"iter"
+	"slices"
 	"time"
 
 	"github.com/keelstate/keelstate/api/keelstatepb"
@@ -74,6 +76,9 @@ type WatchOptions struct {
 	// KeyGroups restricts the reader. With a cursor they must be among its key groups, which
 	// the zero value stands for.
 	KeyGroups KeyGroups
+	// KeepUndecodable delivers a change that does not fit the codecs, with Change.Undecodable set.
+	// Without it, such a change ends the reader with an ErrCorrupt that names it.
+	KeepUndecodable bool
 }
 
 // ChangeOp is what a change does, by its name in keelctl.
@@ -129,7 +134,17 @@ type Change[K, V any] struct {
 	// Time is the shard's clock. It is zero for the content that FromContent begins with.
 	Time time.Time
 
+	// Undecodable is set only with WatchOptions.KeepUndecodable. Value is then zero, and so is
+	// UserKey if that is what does not fit.
+	Undecodable *Undecodable
+
 	keys Codec[K]
+}
+
+// Undecodable is a change as it is stored, and why it does not fit the reader's codecs.
+type Undecodable struct {
+	UserKey, Value []byte
+	Err            *Error
 }
 
 // Removes reports whether the change is a ChangeRemoveRange that holds a user key.
@@ -151,6 +166,9 @@ type FeedPage[K, V any] struct {
 	// Outages has the key groups that cannot be read at present. While there are any, pages
 	// keep coming, and CaughtUp is false.
 	Outages []FeedOutage
+	// Partial says that the cursor is within the content of a large key group, which starts over
+	// on resuming. A reader that chooses when to stop should wait for a page without it.
+	Partial bool
 
 	cursor feed.Cursor
 }
@@ -167,11 +185,23 @@ func watch[K, V any](ctx context.Context, h *handle, o WatchOptions, keys Codec[
 	return decoded(h.readFeed(ctx, o), func(p wirePage) (FeedPage[K, V], error) {
 		page := FeedPage[K, V]{Changes: make([]Change[K, V], len(p.changes)), CaughtUp: p.caughtUp, cursor: p.cursor}
 		page.Outages = p.outages
+		page.Partial = slices.ContainsFunc(p.cursor.Runs, func(r feed.Run) bool { return r.Phase == feed.Partial })
 		for i, w := range p.changes {
-			page.Changes[i].keys = keys
-			if err := page.Changes[i].decode(w, h.decl.KeyType, value); err != nil {
+			c := &page.Changes[i]
+			c.keys = keys
+			err := c.decode(w, h.decl.KeyType, value)
+			if err == nil {
+				continue
+			}
+			if !errors.Is(err, ErrCorrupt) {
 				return FeedPage[K, V]{}, err
 			}
+			e := h.undecodable(err, KeyItem{Key: c.Key, Namespace: c.Namespace, Group: c.Group}, w.UserKey)
+			if !o.KeepUndecodable {
+				e.Hint += "; use a codec that fits, or pass it with WatchOptions.KeepUndecodable"
+				return FeedPage[K, V]{}, e
+			}
+			c.Value, c.Undecodable = *new(V), &Undecodable{UserKey: w.UserKey, Value: w.Value, Err: e}
 		}
 		return page, nil
 	})
@@ -199,7 +229,9 @@ func (c *Change[K, V]) decode(w *keelstatepb.Change, keyType Type, value func([]
 		c.Lower, c.Upper = w.UserKey, w.Upper
 	}
 	if c.Op == ChangePut || c.Op == ChangeRemove {
-		c.UserKey, err = decodeValue(c.keys, w.UserKey)
+		if c.UserKey, err = decodeValue(c.keys, w.UserKey); err != nil {
+			c.UserKey = *new(K)
+		}
 	}
 	if err == nil && !c.Null && (c.Op == ChangeSet || c.Op == ChangeAppend || c.Op == ChangePut) {
 		c.Value, err = value(w.Value)

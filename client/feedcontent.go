@@ -3,6 +3,7 @@ package keel
 import (
 	"cmp"
 	"context"
+	"sort"
 
 	"github.com/keelstate/keelstate/api/keelstatepb"
 	"github.com/keelstate/keelstate/internal/state/feed"
@@ -10,7 +11,28 @@ import (
 )
 
 // The content with which a feed reader begins. A key group is read from one instant, and its
-// changes follow from that instant's sequence. If a scan breaks, its key group starts over.
+// changes follow from that instant's sequence. If a scan breaks, its key group starts over. So pages
+// end between key groups where they can, or a reader that often resumes would never get past one.
+
+const (
+	// maxHeldBytes is how much of a key group's content may wait for the rest of it.
+	maxHeldBytes = 4 << 20
+	// changeBytes is what a change counts besides its data.
+	changeBytes = 48
+)
+
+// heldContent is what a scan has read and not yet sent.
+type heldContent struct {
+	changes []*keelstatepb.Change
+	bytes   int
+}
+
+func (h *heldContent) add(changes []*keelstatepb.Change) {
+	h.changes = append(h.changes, changes...)
+	for _, c := range changes {
+		h.bytes += changeBytes + len(c.Key) + len(c.Namespace) + len(c.UserKey) + len(c.Value)
+	}
+}
 
 // readContent returns the runs once none lacks its content.
 func (r *feedReader) readContent(ctx context.Context, runs feed.Runs) (feed.Runs, error) {
@@ -59,12 +81,13 @@ func (r *feedReader) scanContent(ctx context.Context, runs *feed.Runs, rest *Key
 	}
 	req := &keelstatepb.ScanRequest{State: r.decl.ID, Expiry: true, Incarnation: r.start.Incarnation}
 	first := true
+	var held heldContent
 	var unreadable *Error
 	_, more, e := r.scanOnce(ctx, req, *rest, 0, true, func(p *keelstatepb.ScanPage) bool {
-		var part feedPart
+		var changes []*keelstatepb.Change
 		scanned, sequence := KeyGroups{Lo: rest.Lo, Hi: keygroup.Group(req.Range.Hi)}, p.GetToken().GetSequence()
 		if first {
-			part.changes, first = resets(runs, scanned), false
+			held.changes, first = resets(runs, scanned), false
 		}
 		for _, it := range p.GetItems() {
 			c := &keelstatepb.Change{Op: op, KeyGroup: it.GetGroup(), Sequence: sequence, Key: it.GetKey(), UserKey: it.GetEntry().GetUserKey(),
@@ -72,7 +95,7 @@ func (r *feedReader) scanContent(ctx context.Context, runs *feed.Runs, rest *Key
 			if it.GetNamespace() != nil {
 				c.Namespace = nonNil(it.GetNamespace().GetValue())
 			}
-			part.changes = append(part.changes, c)
+			changes = append(changes, c)
 		}
 		if rest.Lo = scanned.Hi; len(p.GetCursor()) > 0 {
 			var ok bool
@@ -81,8 +104,19 @@ func (r *feedReader) scanContent(ctx context.Context, runs *feed.Runs, rest *Key
 				return false
 			}
 		}
+		end, next := len(changes), feed.Partial
+		if rest.Lo > scanned.Lo {
+			end = sort.Search(end, func(i int) bool { return changes[i].KeyGroup >= uint32(rest.Lo) })
+			next = feed.Unread
+		}
+		if held.add(changes[:end]); next == feed.Partial && held.bytes < maxHeldBytes {
+			return true
+		}
+		part := feedPart{changes: held.changes}
+		held = heldContent{}
+		held.add(changes[end:])
 		part.runs = part.runs.Add(runOf(KeyGroups{Lo: scanned.Lo, Hi: rest.Lo}, feed.Following, sequence))
-		part.runs = part.runs.Add(runOf(KeyGroups{Lo: rest.Lo, Hi: min(rest.Lo+1, scanned.Hi)}, feed.Partial, 0))
+		part.runs = part.runs.Add(runOf(KeyGroups{Lo: rest.Lo, Hi: min(rest.Lo+1, scanned.Hi)}, next, 0))
 		part.runs = part.runs.Add(runOf(KeyGroups{Lo: rest.Lo + 1, Hi: scanned.Hi}, feed.Unread, 0))
 		*runs = runs.With(part.runs)
 		return r.send(ctx, part)

@@ -2,6 +2,7 @@ package keel
 
 import (
 	"context"
+	"fmt"
 	"iter"
 
 	"github.com/keelstate/keelstate/api/keelstatepb"
@@ -19,11 +20,40 @@ func rows[T any](ctx context.Context, h *handle, o ScanOptions, decode func(*kee
 	return decoded(h.scanItems(ctx, o, false), func(pb shardItem) (ScanRow[T], error) {
 		it, err := h.item(pb.ScanItem, pb.shard, true)
 		row := ScanRow[T]{KeyItem: it.KeyItem, Version: pb.GetEntry().GetVersion()}
-		if err == nil {
-			row.Value, err = decode(pb.GetEntry())
+		if err != nil {
+			return row, err
 		}
-		return row, err
+		if row.Value, err = decode(pb.GetEntry()); err != nil {
+			e := h.undecodable(err, it.KeyItem, pb.GetEntry().GetUserKey())
+			e.Hint += "; use a codec that fits, or read the state with Scan"
+			return row, e
+		}
+		return row, nil
 	})
+}
+
+// undecodable adds to a codec's error which item it is about, for callers that have not named a key.
+func (h *handle) undecodable(err error, it KeyItem, userKey []byte) *Error {
+	quoted := func(v any) string {
+		if _, isBytes := v.([]byte); !isBytes {
+			v = fmt.Sprint(v)
+		}
+		return fmt.Sprintf("%.200q", v)
+	}
+	where := "key " + quoted(it.Key)
+	if name, set := it.Namespace.Bytes(); set {
+		where += ", namespace " + quoted(name)
+	}
+	if h.decl.Kind == KindMap {
+		v, bad := Dynamic(h.decl.UserKeyType).Decode(userKey)
+		if bad != nil {
+			v = userKey
+		}
+		where += ", user key " + quoted(v)
+	}
+	e := asError(err).clone()
+	e.Hint = fmt.Sprintf("%s in key group %d cannot be decoded: %s", where, it.Group, e.Hint)
+	return e
 }
 
 func valueRows[T any](ctx context.Context, h *handle, o ScanOptions, codec Codec[T]) iter.Seq2[ScanRow[T], error] {

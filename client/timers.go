@@ -138,7 +138,7 @@ func (t *timers) Scan(ctx context.Context, o ScanOptions) iter.Seq2[Timer, error
 
 // Due returns up to limit timers at or before the worker's watermark, of all namespaces and
 // earliest first. It follows the client's earlier writes. It is empty only if none is due, and
-// returns a timer again until it is consumed.
+// returns a timer again until it is consumed. If more are due, shards and key groups share the page.
 func (t *EventTimers) Due(ctx context.Context, groups KeyGroups, watermark time.Time, limit int) ([]Timer, error) {
 	if watermark.Before(time.UnixMilli(0)) { // such as the zero time, before the first record
 		_, err := t.h.client.keyGroups(ctx, groups)
@@ -184,6 +184,11 @@ func (t *timers) due(ctx context.Context, groups KeyGroups, watermark *uint64, l
 	if limit < 1 || limit > maxDueTimers {
 		return nil, invalid("limit", fmt.Sprintf("it is %d; use 1 to %d", limit, maxDueTimers))
 	}
+	if !wait {
+		var cancel context.CancelFunc
+		ctx, cancel = c.bounded(ctx)
+		defer cancel()
+	}
 	groups, err := c.keyGroups(ctx, groups)
 	if err == nil {
 		err = c.settle(ctx, groups)
@@ -199,9 +204,9 @@ func (t *timers) due(ctx context.Context, groups KeyGroups, watermark *uint64, l
 	for _, part := range c.byShard(groups) {
 		s.running.Go(func() { s.poll(asking, part) })
 	}
-	found, err := s.collect(groups.Len())
-	slices.SortStableFunc(found, func(a, b *keelstatepb.Timer) int { return cmp.Compare(a.GetTimeMs(), b.GetTimeMs()) })
-	out := make([]Timer, min(len(found), limit))
+	answers, err := s.collect(groups.Len())
+	found := sharePage(answers, limit)
+	out := make([]Timer, len(found))
 	for i := 0; i < len(out) && err == nil; i++ {
 		w := found[i]
 		out[i] = Timer{Namespace: Namespace{set: w.Namespace != nil, value: w.Namespace}, Time: timeOf(w.GetTimeMs()), Group: w.GetKeyGroup(), Version: w.GetVersion()}
@@ -213,8 +218,42 @@ func (t *timers) due(ctx context.Context, groups KeyGroups, watermark *uint64, l
 	return out, nil
 }
 
+// sharePage chooses up to limit timers from the answers of shards, earliest first. The shards take
+// turns, and so do the key groups of each, so that a burst starves no other.
+func sharePage(answers [][]*keelstatepb.Timer, limit int) []*keelstatepb.Timer {
+	type queued struct {
+		*keelstatepb.Timer
+		turn int
+	}
+	byTime := func(a, b *keelstatepb.Timer) int { return cmp.Compare(a.GetTimeMs(), b.GetTimeMs()) }
+	byTurn := func(a, b queued) int { return cmp.Or(cmp.Compare(a.turn, b.turn), byTime(a.Timer, b.Timer)) }
+	page := slices.Concat(answers...)
+	if len(page) > limit {
+		all := make([]queued, 0, len(page))
+		for _, answer := range answers {
+			turns := map[uint32]int{}
+			for _, t := range answer {
+				turns[t.GetKeyGroup()]++
+				all = append(all, queued{t, turns[t.GetKeyGroup()]})
+			}
+			ofShard := all[len(all)-len(answer):]
+			slices.SortFunc(ofShard, byTurn)
+			for i := range ofShard {
+				ofShard[i].turn = i
+			}
+		}
+		slices.SortFunc(all, byTurn)
+		page = page[:limit]
+		for i := range page {
+			page[i] = all[i].Timer
+		}
+	}
+	slices.SortStableFunc(page, byTime)
+	return page
+}
+
 // collect returns once every key group has answered, or soon after some have timers.
-func (s *dueSearch) collect(silent int) (found []*keelstatepb.Timer, _ error) {
+func (s *dueSearch) collect(silent int) (found [][]*keelstatepb.Timer, _ error) {
 	var enough <-chan time.Time
 	for silent > 0 || s.wait && len(found) == 0 {
 		select {
@@ -222,7 +261,10 @@ func (s *dueSearch) collect(silent int) (found []*keelstatepb.Timer, _ error) {
 			if p.err != nil {
 				return nil, p.err
 			}
-			if found, silent = append(found, p.timers...), silent-p.groups; len(found) > 0 && enough == nil {
+			if silent -= p.groups; len(p.timers) > 0 {
+				found = append(found, p.timers)
+			}
+			if len(found) > 0 && enough == nil {
 				enough = time.After(slowShard)
 			}
 		case <-enough:

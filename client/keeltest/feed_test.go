@@ -156,15 +156,17 @@ func TestAWaitingReaderGetsChangesAndProgress(t *testing.T) {
 func TestContentThatWasCutShortStartsItsKeyGroupOver(t *testing.T) {
 	c := newCounting(t, keeltest.New(t, keeltest.Options{}))
 	ctx := t.Context()
-	list := ok(keel.DeclareList(ctx, c.space.WithFeed(keel.Feed{}), "list", keel.Int64))(t)
+	list := ok(keel.DeclareList(ctx, c.space.WithFeed(keel.Feed{}), "list", keel.Bytes))(t)
 	want := map[any]int{}
 	for key := range int64(3) {
-		ok(list.AddAll(ctx, key, make([]int64, 700)...))(t)
+		for range 7 { // more than a page holds back
+			ok(list.AddAll(ctx, key, slices.Repeat([][]byte{make([]byte, 10<<10)}, 100)...))(t)
+		}
 		want[key] = 701
 	}
 	got, groups, o := map[any]int{}, map[any]uint32{}, keel.WatchOptions{Start: keel.FromContent}
 	resets := 0
-	take := func(changes []keel.Change[keel.NoUserKey, int64]) {
+	take := func(changes []keel.Change[keel.NoUserKey, []byte]) {
 		for _, change := range changes {
 			if change.Op != keel.ChangeReset {
 				got[change.Key], groups[change.Key] = got[change.Key]+1, change.Group
@@ -179,12 +181,16 @@ func TestContentThatWasCutShortStartsItsKeyGroupOver(t *testing.T) {
 		}
 	}
 	for page, err := range list.Watch(ctx, o) {
-		take(ok(page, err)(t).Changes)
-		o.Cursor = page.Cursor()
+		if take(ok(page, err)(t).Changes); len(got) == 0 {
+			continue // the key groups before the first list
+		}
+		if o.Cursor = page.Cursor(); !page.Partial {
+			t.Error("a page that ends within a key group does not say so")
+		}
 		break
 	}
 	for key := range want {
-		ok(list.Add(ctx, key, 1))(t)
+		ok(list.Add(ctx, key, []byte{1}))(t)
 	}
 	changes, _, err := drain(list.Watch(ctx, o))
 	if take(changes); err != nil || resets != 1 || fmt.Sprint(got) != fmt.Sprint(want) {
