@@ -104,6 +104,9 @@ var columns = map[string]string{
 
 	"watch":            changeColumns,
 	"job show":         "lo hi owner token fenced offsets position committed acquired",
+	"job partitions":   partitionColumns,
+	"job forget":       partitionColumns,
+	"job reset":        partitionColumns,
 	"job fence":        "keyspace name lo hi token",
 	"timer set":        writtenColumns,
 	"timer delete":     writtenColumns,

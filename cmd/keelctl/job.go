@@ -25,8 +25,8 @@ func (a *app) jobCommand() *cobra.Command {
 	fence.Long = `fence acquires the key groups, so every later write of their workers is refused.
 Positions and state stay as they are. A worker that starts afterwards acquires its
 key groups as usual, so first stop whatever restarts the workers.`
-	return group("job", "List jobs and their resume points, drop a Flink job, or fence workers",
-		a.jobList(), a.jobResumePoints(), a.jobDrop(), show, fence)
+	return group("job", "List jobs and their resume points, drop a Flink job, fence workers, or edit partitions",
+		a.jobList(), a.jobResumePoints(), a.jobDrop(), show, fence, a.jobPartitions(), a.jobForget(), a.jobReset())
 }
 
 func (a *app) jobVerb(use, short, example string, do func(context.Context, *target, *keel.Job) error) (*cobra.Command, *target) {
@@ -35,10 +35,7 @@ func (a *app) jobVerb(use, short, example string, do func(context.Context, *targ
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx, cancel := a.bounded(cmd.Context())
 			defer cancel()
-			if err := t.open(ctx, args[0], args[1], verb{keyless: true, kinds: []keel.Kind{keel.KindJob}}); err != nil {
-				return err
-			}
-			job, err := keel.OpenJob(ctx, t.space, t.decl.Name)
+			job, err := t.openJob(ctx, args[0], args[1])
 			if err != nil {
 				return err
 			}
@@ -46,6 +43,13 @@ func (a *app) jobVerb(use, short, example string, do func(context.Context, *targ
 		}}
 	addKeyGroups(c, &t.groups)
 	return c, t
+}
+
+func (t *target) openJob(ctx context.Context, keyspace, name string) (*keel.Job, error) {
+	if err := t.open(ctx, keyspace, name, verb{keyless: true, kinds: []keel.Kind{keel.KindJob}}); err != nil {
+		return nil, err
+	}
+	return keel.OpenJob(ctx, t.space, t.decl.Name)
 }
 
 // ownedRange is neighbouring key groups with one owner and position. Its times are their latest.
@@ -128,13 +132,18 @@ func showJob(ctx context.Context, t *target, job *keel.Job) error {
 	return out.End()
 }
 
+// perhapsInPart is for the error of several requests, of which other shards may have answered some (KX5).
+func perhapsInPart(err error) error {
+	if e, ok := errors.AsType[*keel.Error](err); ok && exitOf(e) == exitUnavailable {
+		e.Outcome = keel.OutcomeUnknown
+	}
+	return err
+}
+
 func fenceJob(ctx context.Context, t *target, job *keel.Job) error {
 	o, err := job.Acquire(ctx, t.groups, fenceLabel)
-	if e, ok := errors.AsType[*keel.Error](err); ok && exitOf(e) == exitUnavailable {
-		e.Outcome = keel.OutcomeUnknown // it takes several requests, and other shards may have answered (KX5)
-	}
 	if err != nil {
-		return err
+		return perhapsInPart(err)
 	}
 	return t.app.printDone("Fenced", record{{Name: "keyspace", Value: t.decl.Keyspace}, {Name: "name", Value: t.decl.Name},
 		{Name: "lo", Value: o.KeyGroups().Lo}, {Name: "hi", Value: o.KeyGroups().Hi}, {Name: "token", Value: o.Token()}})

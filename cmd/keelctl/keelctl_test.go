@@ -154,6 +154,7 @@ func TestEveryCommand(t *testing.T) {
 	noteKeys(t, printed, rejoin, rejoinStoppedNode(t))
 	others := rescaleCommands(t)
 	maps.Copy(others, cancelCommand(t))
+	maps.Copy(others, partitionCommands(t))
 	maps.Copy(others, flinkJobCommands(t, c))
 	maps.Copy(others, certsCommands(t, t.TempDir()))
 	maps.Copy(others, bulkCommands(t, c.Endpoints()[0]))

@@ -150,7 +150,7 @@ func (w *watcher) follow(ctx context.Context, o keel.WatchOptions) error {
 			return err
 		}
 		news := w.noteOutages(page.Outages) || page.CaughtUp != w.caughtUp
-		last := w.untilCaughtUp && page.CaughtUp || w.limit > 0 && w.printed >= w.limit
+		last := w.untilCaughtUp && page.CaughtUp || w.limit > 0 && w.printed >= w.limit && !page.Partial
 		if last || w.pending.Len() > 0 || news || time.Since(w.savedAt) >= idleCursorEvery {
 			if err := w.flush(ctx, page.Cursor(), page.CaughtUp); err != nil || last {
 				return err

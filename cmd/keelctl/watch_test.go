@@ -180,3 +180,21 @@ func TestDeclareKeepsTheRetentionThatIsNotGiven(t *testing.T) {
 	s.expect("", "state drop k v", exitUsage, "its change feed is deleted")
 	s.expect("", declare+"--no-feed", exitDone, `"feed":false,"feedAgeMs":null`)
 }
+
+func TestARepeatedWatchWithALimitGetsThroughTheContent(t *testing.T) {
+	t.Parallel()
+	s, file := newShell(t, 1), filepath.Join(t.TempDir(), "cursor")
+	s.do("state declare k l --kind list --feed", "list add-all k l --key small"+strings.Repeat(" x", 1500))
+	for range 7 { // a key group that takes several pages
+		s.do("list add-all k l --key large" + strings.Repeat(" "+strings.Repeat("x", 10<<10), 100))
+	}
+	printed := map[string]int{}
+	for range 3 {
+		changes, _ := s.feedLines(s.do(
+			"watch k l --from content --limit 10 --until-caught-up --columns key --cursor-file " + file))
+		for _, line := range changes {
+			printed[line]++
+		}
+	}
+	s.same(fmt.Sprint(printed), `map["key":"large"}:700 "key":"small"}:1500]`)
+}
