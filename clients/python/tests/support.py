@@ -16,9 +16,9 @@ NODE = Path(os.environ["KEELCTL"]).with_name("node")
 ROOT = Path(__file__).resolve().parents[3]
 
 
-def golden(package, name):
+def golden(package, name, version=1):
     """Return the samples of a Go package by their names."""
-    text = (ROOT / "internal/state" / package / "testdata/golden/v1" / name).read_text()
+    text = (ROOT / "internal/state" / package / f"testdata/golden/v{version}" / name).read_text()
     return dict(line.split(" ", 1) for line in text.splitlines())
 
 

@@ -6,7 +6,7 @@ from contextlib import closing
 from datetime import datetime, timedelta, timezone
 from unittest import mock
 
-from keelstate import (BYTES, FLOAT64, INT64, TTL, Bounds, CursorExpired, Feed, InvalidArgument,
+from keelstate import (BYTES, FLOAT64, INT64, JSON, TTL, Bounds, Codec, CursorExpired, Feed, InvalidArgument,
                        PreconditionFailed)
 from keelstate._connection import Attempt
 from keelstate._cursor import parse_cursor
@@ -101,14 +101,42 @@ class Feeds(FeedTest):
         for number in range(2):
             self.append(number)
         with break_scans_after_a_page(7):
-            self.take(self.watch(start="content"))
-            self.assertEqual(sorted(map(len, self.copy.values())), [1, 2, 2, 2])
+            self.assertFalse(self.take(self.watch(start="content")).partial)
+            self.assertEqual(set(map(len, self.copy.values())), {2})
+        with break_scans_after_a_page(1), mock.patch("keelstate._feedcontent._MAX_HELD_BYTES", 1):
+            pages = self.watch(cursor=self.cursor)
+            while not self.resets:
+                page = self.take(pages)
+            self.assertTrue(page.partial)
+            self.assertEqual(min(map(len, self.copy.values())), 1)
+        with break_scans_after_a_page(7):
             pages = self.watch(cursor=self.cursor)
             while not self.take(pages).caught_up:
                 pass
         self.assertGreater(self.resets, 1)
         self.append(2)
         self.follow(pages, 2)
+
+    def test_a_reader_that_resumes_after_each_page_gets_all_content_once(self):
+        want = {key: list(range(1500)) for key in KEYS[:3]}
+        self.client.batch().add(*(self.log.add_op(key, *values) for key, values in want.items())).commit()
+        while self.copy != want:
+            with closing(self.log.watch(cursor=self.cursor, start="content")) as pages:
+                while not (page := self.take(pages)).changes:
+                    self.assertFalse(page.caught_up)
+            self.assertEqual((self.resets, page.partial), (0, False))
+
+    def test_a_change_that_does_not_fit_is_named_and_can_be_passed(self):
+        self.space.map("m", INT64, JSON, feed=Feed()).put_all("k", {1: {"n": 5}, 2: {}, 3: {"n": 6}})
+        typed = self.space.map("m", INT64, Codec("json", JSON.encode, lambda data: json.loads(data)["n"]))
+        for start in "oldest", "content":
+            with self.fails("invalid_argument", "key 'k', user key 2 .*keep_undecodable", InvalidArgument):
+                self.retained(typed, start=start)
+            changes = self.retained(typed, start=start, keep_undecodable=True)
+            self.assertEqual([(c.user_key, c.value, c.undecodable and c.undecodable.value) for c in changes],
+                             [(1, 5, None), (2, None, b"{}"), (3, 6, None)])
+        with self.fails("invalid_argument", "key 'k'.*KeyError", InvalidArgument):
+            list(typed.scan())
 
     def test_leaving_the_loop_cancels_its_reads(self):
         calls, begin = [], Attempt.begin

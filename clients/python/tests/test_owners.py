@@ -8,7 +8,7 @@ from unittest import mock
 
 from keelstate import (
     INT64, STRING, Fenced, InvalidArgument, PartlyApplied, PositionMismatch, PreconditionFailed)
-from keelstate._positions import encode_offsets, parse_offsets
+from keelstate._positions import Entry, encode_entries, parse_entries
 from support import ROOT, ClusterTest, NodeTest, golden
 from tap import LOSE_ANSWER, PASS, Tap, refusal
 
@@ -41,13 +41,13 @@ class JobTest(ClusterTest):
 class Owners(JobTest):
     def test_offsets_have_the_bytes_of_the_go_client(self):
         stored = bytes.fromhex(golden("owner", "ownership.txt")["offsets"])
-        offsets = {"é": 7, "orders-2": 300, "orders-10": 1 << 40, "": 1}
-        self.assertEqual((encode_offsets(offsets), parse_offsets(stored)), (stored, offsets))
+        offsets = {"é": Entry(7), "orders-2": Entry(300), "orders-10": Entry(1 << 40), "": Entry(1)}
+        self.assertEqual((encode_entries(offsets), parse_entries(stored)), (stored, offsets))
         for other in (b"x", b"KSO", stored[:-1], b"KSO\1\1a\0", b"KSO\1\1b\1\1a\1", b"KSO\1\1\xff\1"):
             with self.fails("invalid_argument", "not offsets", InvalidArgument):
-                parse_offsets(other)
+                parse_entries(other)
         with self.fails("format_version", "upgrade"):
-            parse_offsets(b"KSO\2")
+            parse_entries(b"KSO\3")
 
     def test_shares_are_those_of_flink(self):
         count = self.client.key_groups()

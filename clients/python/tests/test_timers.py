@@ -1,6 +1,7 @@
 """Timers in event time and processing time."""
 
 from datetime import datetime, timedelta, timezone
+from unittest import mock
 
 from keelstate import INT64, InvalidArgument, PreconditionFailed
 from support import ClusterTest
@@ -10,6 +11,17 @@ MS = timedelta(milliseconds=1)
 
 
 class Timers(ClusterTest):
+    def test_a_burst_starves_no_other_shard(self):
+        timers, last = self.space.event_timers("t"), self.client.key_groups() - 1
+        groups = {key: self.space.key_group(key) for key in map(str, range(2000))}
+        lone, end = next(key for key in groups if groups[key] == last), NOON + 9000 * MS
+        burst = {key: NOON + int(key) * MS for key in groups if groups[key] < last // 4}
+        self.client.batch().add(timers.set_many_op(burst | {lone: end})).commit()
+        with mock.patch("keelstate._timers._SLOW_SHARD_SECONDS", 90):
+            for limit in 2, 100:
+                due = timers.due(end, limit=limit)
+                self.assertEqual((len(due), due[0].time, due[-1].key), (limit, min(burst.values()), lone))
+
     def test_event_time(self):
         timers, times = self.space.event_timers("t"), {f"key {n}": NOON + n * MS for n in range(30)}
         self.client.batch().add(timers.namespace("w").set_many_op(times)).start()  # due follows it

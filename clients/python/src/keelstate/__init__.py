@@ -9,7 +9,7 @@ from ._codecs import BOOL, BYTES, FLOAT64, INT32, INT64, JSON, RAW_JSON, STRING,
 from ._errors import (
     CursorExpired, Error, Fenced, InvalidArgument, OutcomeUnknown, PartlyApplied, PositionMismatch,
     PreconditionFailed, QuotaExceeded)
-from ._feed import Change, FeedPage
+from ._feed import Change, FeedPage, Undecodable
 from ._feedreader import FeedOutage
 from ._join import JoinDecodeError, JoinRow
 from ._joinsend import JoinRecord, JoinRefused
@@ -20,6 +20,7 @@ from ._owner import GroupOwner
 from ._ranges import Bounds
 from ._readbatch import Answer
 from ._states import Item, KeyItem, ScanItem
+from ._survey import Partition
 from ._timers import Timer
 
 __all__ = [
@@ -27,8 +28,8 @@ __all__ = [
     "Value", "List", "Map", "Fold", "Item", "KeyItem", "ScanItem",
     "Batch", "Mutations", "Pending", "Result", "PartResult", "ReadBatch", "Query", "Answer",
     "Join", "Joiner", "JoinRecord", "JoinRow", "Broadcast", "Update", "Mirror", "OperatorList",
-    "Job", "Owner", "OwnedBatch", "GroupOwner", "EventTimers", "ProcessingTimers", "Timer",
-    "Bounds", "Feed", "FeedPage", "FeedOutage", "Change", "JoinWrite",
+    "Job", "Owner", "OwnedBatch", "GroupOwner", "Partition", "EventTimers", "ProcessingTimers", "Timer",
+    "Bounds", "Feed", "FeedPage", "FeedOutage", "Change", "Undecodable", "JoinWrite",
     "Codec", "BOOL", "BYTES", "FLOAT64", "INT32", "INT64", "JSON", "RAW_JSON", "STRING", "tuple_of",
     "Error", "InvalidArgument", "OutcomeUnknown", "PartlyApplied", "PreconditionFailed",
     "JoinDecodeError", "JoinRefused", "Fenced", "PositionMismatch", "CursorExpired", "QuotaExceeded",

@@ -101,9 +101,9 @@ class Api:
         return read.checked(), read.token.incarnation if read.token else 0
 
     async def write_routed(self, mutations: Sequence[pb.Mutation], conditions: Iterable[pb.Precondition] = (),
-                           in_session: bool = True) -> None:
+                           in_session: bool = True, began: Era | None = None) -> None:
         deadline = self.connection.deadline()
-        with self.connection.metrics.call("write"), self.connection.eras.writing() as era:
+        with self.connection.metrics.call("write"), self.connection.eras.writing(began) as era:
             await self.blocking(lambda: self.routed.write(mutations, conditions, era, in_session, deadline))
 
     async def write_non_keyed(self, request: nonkeyed_pb2.NonKeyedWriteRequest) -> int:

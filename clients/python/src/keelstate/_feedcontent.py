@@ -1,9 +1,11 @@
 """The content with which the reader of a change feed begins.
 
 A key group is read from one instant, and its changes follow from that instant's sequence. So a scan that
-breaks is not resumed: its key group starts over, after a reset.
+breaks is not resumed: its key group starts over, after a reset. So pages end between key groups where they
+can, or a reader that often resumes would never get past one.
 """
 
+import bisect
 import time
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
@@ -20,6 +22,8 @@ from .v1 import common_pb2, jobs_pb2
 from .v1 import state_pb2 as pb
 
 _MAX_FAILURES = 20  # in a row, of the scan of one key group
+_MAX_HELD_BYTES = 4 << 20  # how much of a key group's content may wait for the rest of it
+_CHANGE_BYTES = 48  # what a change counts besides its data
 _CUT_SHORT = refusal("unavailable", "the node has ended the scan before its last page")
 _OPS = {common_pb2.STATE_KIND_LIST: jobs_pb2.CHANGE_OP_APPEND,
         common_pb2.STATE_KIND_MAP: jobs_pb2.CHANGE_OP_PUT}
@@ -45,19 +49,26 @@ async def read_content(api: Api, state: int, cursor: Cursor,
             range=common_pb2.Range(lo=begin, hi=end), metadata_revision=api.connection.revision)
         changes = [jobs_pb2.Change(key_group=group) for run in within(runs, range(begin, end))
                    if run.phase == Phase.PARTIAL for group in range(run.lo, run.hi)]
+        held = 0
         try:
             async with aclosing(api.waiter.iterate(stream(router, route, request))) as pages:
                 async for page in pages:
-                    changes += [_change(op, item, page.token.sequence) for item in page.items]
+                    new = [_change(op, item, page.token.sequence) for item in page.items]
                     done = end
                     if page.cursor:
                         done = max(cursor_group(page.cursor, router.topology.layout.key_groups), rest.start)
+                    cut, then = len(new), Phase.PARTIAL
+                    if done > rest.start:
+                        cut, then = bisect.bisect_left(new, done, key=lambda c: c.key_group), Phase.UNREAD
+                    changes += new[:cut]
+                    if then == Phase.PARTIAL and (held := held + _size(new)) < _MAX_HELD_BYTES:
+                        continue
                     part = joined([Run(rest.start, done, Phase.FOLLOWING, page.token.sequence),
-                                   Run(done, min(done + 1, end), Phase.PARTIAL),
+                                   Run(done, min(done + 1, end), then),
                                    Run(done + 1, end, Phase.UNREAD)])
                     runs, rest = replaced(runs, part), range(done, rest.stop)
                     yield changes, part
-                    changes = []
+                    changes, held = new[cut:], _size(new[cut:])
                     if done == end:
                         break
                 else:
@@ -73,6 +84,10 @@ async def read_content(api: Api, state: int, cursor: Cursor,
             await api.waiter.wait(Signal(), time.monotonic() + pace.next())
         else:
             pace, failures = Pace(), 0
+
+
+def _size(changes: list[jobs_pb2.Change]) -> int:
+    return sum(_CHANGE_BYTES + c.ByteSize() for c in changes)
 
 
 def _change(op: jobs_pb2.ChangeOp, item: pb.ScanItem, sequence: int) -> jobs_pb2.Change:

@@ -61,10 +61,11 @@ async def ask_groups(api: Api, waiter: Waiter, query: pb.Query, groups: range, d
 
 
 async def ask_each(api: Api, query: pb.Query, groups: range | None) -> list[GroupAnswer]:
-    """Return the answers that cover the key groups, in order."""
+    """Return the answers that cover the key groups, in order. All shards together have one timeout."""
+    deadline = api.connection.deadline()
     rest, answers = await checked_groups(api, groups), []
     while rest:
-        answers.append(await ask_groups(api, api.waiter, query, rest, api.connection.deadline()))
+        answers.append(await ask_groups(api, api.waiter, query, rest, deadline))
         rest = answers[-1].rest
     return answers
 

@@ -6,12 +6,14 @@ from typing import Any, Generic
 
 from ._api import Api
 from ._codecs import BYTES, INT64, Codec, check_codecs
-from ._errors import Error, check_texts, invalid
+from ._era import Era
+from ._errors import Error, PreconditionFailed, check_texts, invalid
 from ._groups import watermark_of
 from ._join import JOIN_KINDS
 from ._keygroups import key_hashes
 from ._states import K, MapCore
 from ._times import MILLISECOND, event_time_ms
+from ._watermarks import other_jobs, safe_watermark
 from .v1 import cluster_pb2, common_pb2, state_pb2
 
 _Opened = tuple[Api, int, Codec[K]]
@@ -106,27 +108,45 @@ class KeyspaceCore(Generic[K]):
     async def _key_group(self, key: K) -> int:
         return key_hashes(self._keys.type_name)[self._keys.encode(key)] % await self._api.key_groups()
 
-    async def _newest_in_event_time(self) -> int:
-        """A shard that knows the newest state knows the others too."""
-        states = [d.id for d in (await self._states()).values() if d.ttl_options.event_time]
-        if not states:
+    async def _newest_in_event_time(self) -> tuple[int, list[common_pb2.Declaration]]:
+        """Return it with all states. A shard that knows the newest state knows the others too."""
+        states = list((await self._states()).values())
+        if not (timed := [d.id for d in states if d.ttl_options.event_time]):
             raise Error("undeclared_state", "no state has a TTL in event time; declare one", self._name)
-        return max(states)
+        return max(timed), states
 
     async def _watermark(self) -> datetime | None:
-        return await watermark_of(self._api, await self._newest_in_event_time())
+        newest, _ = await self._newest_in_event_time()
+        return await watermark_of(self._api, newest)
 
     async def _advance_watermark(self, event_time: datetime) -> None:
-        api, state = self._api, await self._newest_in_event_time()
-        watermark = state_pb2.Mutation(
-            op=state_pb2.MUTATION_OP_WATERMARK, state=state, event_time_ms=event_time_ms(event_time))
+        began, (newest, states) = self._api.connection.eras.current, await self._newest_in_event_time()
+        ms = event_time_ms(event_time)
+        for name, reached in (await other_jobs(self._api, states)).items():
+            if ms >= reached:
+                raise PreconditionFailed(
+                    "precondition_failed", f"the job {name!r} has not reached it, and would lose state; use "
+                    "Job.advance_watermark, or see what holds it back with: keelctl job partitions",
+                    "event_time")
+        await self._send_watermark(newest, ms, began)
+
+    async def _follow_job(self, job: int) -> int:
+        began, (newest, states) = self._api.connection.eras.current, await self._newest_in_event_time()
+        if safe := await safe_watermark(self._api, states, job):
+            await self._send_watermark(newest, safe - 1, began)
+        return safe
+
+    async def _send_watermark(self, state: int, ms: int, began: Era) -> None:
+        """It belongs to the era in which it was worked out, so it does not outlive a rollback."""
+        api = self._api
+        watermark = state_pb2.Mutation(op=state_pb2.MUTATION_OP_WATERMARK, state=state, event_time_ms=ms)
         for send, (keyspace, era) in api.before_watermark.copy().items():
             if era is not api.connection.eras.current:  # the caller may have abandoned that Joiner
                 api.before_watermark.pop(send, None)
             elif keyspace == self._name:
                 await send()
         await api.writer.flush(api.connection.deadline())
-        await api.write_routed([watermark], in_session=False)
+        await api.write_routed([watermark], in_session=False, began=began)
 
     async def _states(self, deadline: float | None = None) -> dict[str, common_pb2.Declaration]:
         request = cluster_pb2.ListStatesRequest(keyspace=self._name, jobs_and_timers=True)

@@ -3,6 +3,7 @@
 import dataclasses
 import reprlib
 from collections.abc import Iterable
+from datetime import datetime
 from typing import Any, Self
 
 from ._batch import BatchCore, Result, summary
@@ -13,6 +14,7 @@ from ._owner import MAX_OFFSET, OwnerCore, check_offset, check_partition
 from ._positions import Position, check_size
 from ._progress import Move, Source
 from ._repeats import Record
+from ._times import LAST_MS, MILLISECOND, since_1970
 from ._writer import Flight
 from .v1 import state_pb2 as pb
 
@@ -67,6 +69,24 @@ class OwnedBatchCore(BatchCore):
             self._source.records += [record for record in records for _ in mutations]
         return self
 
+    def watermark(self, partition: str, time: datetime) -> Self:
+        """Say that a partition has reached an event time after the batch's records.
+
+        It is stored with the position and never goes back. A time before 1970 counts as 1970. Watermarks
+        need cluster version 5.
+        """
+        self._check_unsent()
+        check_partition(partition)
+        self._source.mark(partition, min(max(since_1970(time, "watermark") // MILLISECOND, 0), LAST_MS) + 1)
+        return self
+
+    def idle(self, partition: str) -> Self:
+        """Let a partition hold no watermark back until its next record or watermark."""
+        self._check_unsent()
+        check_partition(partition)
+        self._source.mark(partition, idle=True)
+        return self
+
     def set_position(self, position: bytes) -> Self:
         """Store up to 4 KiB in the key groups of the mutations, for a job that does not use record."""
         self._check_unsent()
@@ -88,7 +108,7 @@ class OwnedBatchCore(BatchCore):
 
     def _announce(self) -> None:
         """Note a call at once. A task that is cancelled before its first step runs none of its code."""
-        if self._source.first and not self._sent:
+        if self._source.reads and not self._sent:
             with self._owner._lock:
                 self._owner._announced[id(self._source)] = self._source
 
@@ -98,11 +118,13 @@ class OwnedBatchCore(BatchCore):
 
     async def _send(self, era: Era, deadline: float) -> Flight:
         owner, api = self._owner, self._api
-        moves = bool(self._source.next or self._source.position)
+        moves = bool(self._source.reads or self._source.position)
         try:
             with owner._lock:
                 owner._check_order(self._source)
             async with owner._turns.take(deadline, "an earlier batch of the owner"):
+                if self._source.marks:
+                    await owner._require_version_5("a partition's watermark")
                 with api.connection.eras.writing(era):
                     content = await self._content(deadline)
                     with owner._lock:

@@ -13,16 +13,19 @@ from typing import Any, Generic, TypeVar
 from ._api import Api
 from ._batch import BatchCore
 from ._codecs import Codec
-from ._errors import Error, Fenced, PositionMismatch, invalid, with_reason
+from ._errors import Error, Fenced, PositionMismatch, PreconditionFailed, invalid, with_reason
 from ._groups import ask_each, checked_groups, share
 from ._keygroups import key_hashes
-from ._positions import Position, parse_offsets
+from ._keyspace import KeyspaceCore
+from ._positions import Position, parse_entries
 from ._progress import Move, Place, Progress, Source, advance, not_owned
 from ._router import Pace
 from ._states import K
+from ._survey import Partition, watermark_time
 from ._times import time_of
 from ._waiting import Signal, Turns
-from .v1 import jobs_pb2
+from ._watermarks import stored_survey
+from .v1 import cluster_pb2, jobs_pb2
 from .v1 import state_pb2 as pb
 
 W = TypeVar("W", bound="OwnerCore[Any]")
@@ -46,7 +49,7 @@ class GroupOwner:
 
     def offsets(self) -> dict[str, int]:
         """Read the position as `record` keeps it: the first offset of each partition that is missing."""
-        return parse_offsets(self.position)
+        return {name: entry.next for name, entry in parse_entries(self.position).items() if entry.next}
 
 
 def _is_label(label: object) -> bool:
@@ -65,6 +68,16 @@ class JobCore(Generic[K]):
         return [GroupOwner(o.key_group, o.token, o.label, not o.worker, o.position, time_of(o.acquired_ms),
                            time_of(o.committed_ms) if o.committed_ms else None)
                 for o in await self._stored(groups)]
+
+    async def _partitions(self, groups: range | None) -> list[Partition]:
+        return (await stored_survey(self._api, self._id, groups)).partitions(await self._api.key_groups())
+
+    async def _watermark(self) -> datetime | None:
+        return watermark_time((await stored_survey(self._api, self._id)).watermark())
+
+    async def _advance_watermark(self) -> datetime | None:
+        keyspace = KeyspaceCore(self._api, self._api.declarations[self._id].keyspace, self._keys)
+        return watermark_time(await keyspace._follow_job(self._id))
 
     async def _acquire_share(self, kind: type[W], worker: int, workers: int) -> W:
         groups, label = await share(self._api, worker, workers), f"{worker} of {workers}, pid {os.getpid()}"
@@ -105,6 +118,7 @@ class OwnerCore(Generic[K]):
         self._count = self._api.router.topology.layout.key_groups
         # Batches leave in the order of their steps.
         self._turns = Turns(self._api.waiter, self._api.writer.renewed)
+        self._upgraded = False  # the cluster was seen at version 5
         self._lock = threading.Lock()  # guards the rest
         self._progress = Progress(key_groups, {})
         self._loaded = Progress(key_groups, {})  # as the last reload has read it
@@ -135,13 +149,28 @@ class OwnerCore(Generic[K]):
     def offset(self, partition: str) -> int:
         """Return where to read a partition next: the lowest offset that an owned key group lacks, or 0.
 
+        If the source is divided by key group, say so with declare_partitions; then only those count.
         From a failed batch until a reload, it goes back to what was last read from the cluster, so that it
         never passes a record that is not stored.
         """
         check_partition(partition)
         with self._lock:
-            known = self._loaded if isinstance(self._failed, PositionMismatch) else self._progress
-            return known.offset(partition)
+            return self._known().offset(partition)
+
+    def partitions(self) -> list[Partition]:
+        """List the partitions of the owner's key groups, by name, as `offset` sees them."""
+        with self._lock:
+            return self._known().survey().partitions(self._count)
+
+    def watermark(self) -> datetime | None:
+        """Return the lowest watermark of the partitions that are not idle, after the started batches.
+
+        It is None until each has one. Pass it to EventTimers.due. This uses no network. After a failed
+        batch it raises what the next batch would.
+        """
+        with self._lock:
+            self._check_usable()
+            return watermark_time(self._progress.survey().watermark())
 
     def position(self, key_group: int) -> bytes:
         """Return that of a key group after the batches that were started. It is empty if there is none."""
@@ -182,11 +211,9 @@ class OwnerCore(Generic[K]):
             raise Fenced("fenced", "another worker has just acquired one of the key groups, or the cluster "
                          "was rolled back; stop this worker")
         shared = {o.position: Position(o.position) for o in stored}
+        places = {o.key_group: Place(o.step, shared[o.position]) for o in stored}
         with self._lock:
-            self._progress = Progress(
-                self.key_groups, {o.key_group: Place(o.step, shared[o.position]) for o in stored})
-            self._loaded = Progress(self.key_groups, dict(self._progress.places))
-            self._failed, self._latest, self._loaded_at = None, None, step
+            self._stored(Progress(self.key_groups, places), step)
             self._announced.clear()
 
     async def _reload(self) -> None:
@@ -201,7 +228,25 @@ class OwnerCore(Generic[K]):
                 with self._lock:
                     raise self._fail(e, lost=True)
 
+    async def _require_version_5(self, what: str) -> None:
+        """Keep positions readable for the previous release until its cluster version is left."""
+        if not self._upgraded:
+            request = cluster_pb2.GetTopologyRequest(min_revision=self._api.connection.revision)
+            topology = await self._api.call("Cluster/GetTopology", request, cluster_pb2.Topology)
+            self._upgraded = topology.cluster_version >= 5
+        if not self._upgraded:
+            raise PreconditionFailed("precondition_failed", f"{what} needs cluster version 5; upgrade every "
+                                     "node, then run: keelctl cluster upgrade finalize", "cluster_version")
+
     # The caller of the remaining methods holds the lock.
+
+    def _stored(self, progress: Progress, step: int) -> None:
+        """Take in the places that the cluster has at a step."""
+        self._progress, self._loaded = progress, Progress(self.key_groups, dict(progress.places))
+        self._failed, self._latest, self._loaded_at = None, None, step
+
+    def _known(self) -> Progress:
+        return self._loaded if isinstance(self._failed, PositionMismatch) else self._progress
 
     def _check_usable(self) -> None:
         if self._failed:
@@ -214,9 +259,9 @@ class OwnerCore(Generic[K]):
         earlier = list(itertools.takewhile(lambda other: other is not source, self._announced.values()))
         del self._announced[id(source)]
         for other in earlier:
-            if shared := other.first.keys() & source.first.keys():
+            if shared := other.first.keys() & (source.first.keys() | source.marks.keys()):
                 del self._announced[id(other)]
-            if any(other.first[partition] < source.first[partition] for partition in shared):
+            if any(other.first[name] < source.first.get(name, MAX_OFFSET + 1) for name in shared):
                 raise PositionMismatch("position_mismatch", "an earlier commit was cancelled before it "
                                        "began, or has not been awaited; call reload, and read the source "
                                        "again from the stored position")

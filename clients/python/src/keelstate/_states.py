@@ -19,6 +19,7 @@ from ._operations import Mutations, Query
 from ._ranges import Bounds, check_limit, checked_count, key_range, read_range
 from ._scan import scan
 from ._times import event_time_ms
+from ._undecodable import shown, undecodable
 from ._wire import fields, messages
 from .v1 import state_pb2 as pb
 
@@ -156,9 +157,9 @@ class StateCore(Generic[K, V, R]):
         await commit_one_key(self._api, [mutation], conditions)
 
     def _watch(self, user_keys: Codec[U] | None, values: Codec[T], cursor: str | None, start: Start,
-               key_groups: range | None) -> AsyncGenerator[Iterable[FeedPage[K, U, T]], None]:
+               key_groups: range | None, keep: bool) -> AsyncGenerator[Iterable[FeedPage[K, U, T]], None]:
         reader = FeedReader(self._api, self._id, cursor, start, key_groups)
-        return watch(reader, self._keys, user_keys, values)
+        return watch(reader, self._keys, user_keys, values, keep)
 
     def _scanned(self, entry: pb.MapEntry) -> R:
         raise NotImplementedError
@@ -168,8 +169,12 @@ class StateCore(Generic[K, V, R]):
 
     def _scan_item(self, item: pb.ScanItem) -> ScanItem[K, R]:
         entry = item.entry
-        return ScanItem(self._keys.decode(item.key), namespace_of(item), item.group,
-                        self._scanned(entry), entry.version)
+        try:
+            return ScanItem(self._keys.decode(item.key), namespace_of(item), item.group,
+                            self._scanned(entry), entry.version)
+        except Exception as e:  # a codec of the user may raise anything
+            raise undecodable(e, shown(self._keys, item.key), namespace_of(item), entry.user_key or None,
+                              item.group, "use a codec that fits")
 
     async def _scan(self, decode: Callable[[pb.ScanItem], T], key_groups: range | None, all_namespaces: bool,
                     limit: int | None, keys_only: bool = False) -> AsyncGenerator[Iterable[T], None]:

@@ -4,7 +4,8 @@ import copy
 import math
 import reprlib
 import time
-from collections.abc import AsyncGenerator, Iterable, Mapping
+from collections import Counter
+from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from datetime import datetime
@@ -36,6 +37,22 @@ class Timer(Generic[K]):
     time: datetime
     key_group: int
     version: int
+
+
+def _share_page(answers: list[Sequence[jobs_pb2.Timer]], limit: int) -> list[jobs_pb2.Timer]:
+    """Choose timers from the answers of shards. These take turns, and so do the key groups of each."""
+    def by_turn(queue: list[tuple[int, jobs_pb2.Timer]]) -> list[jobs_pb2.Timer]:
+        return [timer for _, timer in sorted(queue, key=lambda queued: (queued[0], queued[1].time_ms))]
+
+    of_all: list[tuple[int, jobs_pb2.Timer]] = []
+    turns: Counter[int] = Counter()
+    for answer in answers:
+        of_shard = []
+        for timer in answer:
+            turns[timer.key_group] += 1
+            of_shard.append((turns[timer.key_group], timer))
+        of_all += enumerate(by_turn(of_shard))
+    return sorted(by_turn(of_all)[:limit], key=lambda timer: timer.time_ms)
 
 
 class TimersCore(Generic[K]):
@@ -87,8 +104,9 @@ class TimersCore(Generic[K]):
 
         return self._state._scan(decode, key_groups, True, limit)
 
-    async def _due_by(self, watermark: datetime, key_groups: range | None, limit: int) -> list[Timer[K]]:
-        ms = since_1970(watermark, "watermark") // MILLISECOND
+    async def _due_by(self, watermark: datetime | None, key_groups: range | None,
+                      limit: int) -> list[Timer[K]]:
+        ms = -1 if watermark is None else since_1970(watermark, "watermark") // MILLISECOND
         query, groups = self._query(limit), await checked_groups(self._api, key_groups)
         if ms < 0:  # such as before the first record
             return []
@@ -112,7 +130,7 @@ class TimersCore(Generic[K]):
         api = self._api
         await api.writer.flush(api.connection.deadline(), groups)
         tasks: Tasks[GroupAnswer] = Tasks(api.waiter)
-        found: list[jobs_pb2.Timer] = []
+        found: list[Sequence[jobs_pb2.Timer]] = []  # by shard
 
         def ask(some: range, wait_ms: int) -> None:
             for part in by_shard(api, some):
@@ -122,7 +140,7 @@ class TimersCore(Generic[K]):
             ask(groups, 0)
             enough = math.inf
             while reply := await tasks.next(enough):
-                found += reply.answer.timers
+                found += filter(None, [reply.answer.timers])
                 ask(reply.rest, 0)
                 if found:
                     enough = min(enough, time.monotonic() + _SLOW_SHARD_SECONDS)
@@ -130,11 +148,10 @@ class TimersCore(Generic[K]):
             while not found and time.monotonic() < until:
                 ask(idle, POLL_MS)
                 if reply := await tasks.next(until):
-                    found += reply.answer.timers
+                    found += filter(None, [reply.answer.timers])
                     idle = range(reply.covered.start, reply.rest.stop)
                 else:
                     break
-        found.sort(key=lambda timer: timer.time_ms)
         decode = self._state._keys.decode
         return [Timer(decode(t.key), t.namespace if t.HasField("namespace") else None, time_of(t.time_ms),
-                      t.key_group, t.version) for t in found[:query.limit]]
+                      t.key_group, t.version) for t in _share_page(found, query.limit)]

@@ -29,10 +29,12 @@ from ._mirror import MirrorCore
 from ._operatorlist import OperatorListCore, open_operator_list
 from ._ownedbatch import OwnedBatchCore, flush_owner
 from ._owner import GroupOwner, JobCore, OwnerCore
+from ._partitions import declare_partitions, forget_partitions, reset_partition
 from ._ranges import Bounds
 from ._readbatch import ReadBatchCore
 from ._states import (
     AppendingCore, Item, K, KeyItem, ListCore, MapCore, R, ScanItem, SingleCore, StateCore, U, V, ValueCore)
+from ._survey import Partition
 from ._timers import Timer, TimersCore
 from ._waiting import LoopWaiter
 from .v1 import nonkeyed_pb2, state_pb2
@@ -81,13 +83,17 @@ class _Single(SingleCore[K, V, R], _State[K, V, R]):
         return await self._api.ask(self.get_many_op(keys))
 
     def watch(self, *, cursor: str | None = None, start: Start = "now",
-              key_groups: range | None = None) -> AsyncGenerator[FeedPage[K, None, R], None]:
+              key_groups: range | None = None,
+              keep_undecodable: bool = False) -> AsyncGenerator[FeedPage[K, None, R], None]:
         """Yield the pages of the change feed, of all namespaces, across failovers, splits and merges.
 
         It continues after the `cursor` of a page. Without one it begins at `start`: "now" with an empty
         page, "oldest" with what is retained, or "content" with what the state holds.
+
+        A change that does not fit the codecs raises an InvalidArgument that names it. With
+        `keep_undecodable` it is delivered instead, and has `undecodable`.
         """
-        return AsyncItems(self._watch(None, self._results, cursor, start, key_groups))
+        return AsyncItems(self._watch(None, self._results, cursor, start, key_groups, keep_undecodable))
 
     async def load(self, key: K) -> Item[R] | None:
         """Return the value with its version, for if_version."""
@@ -147,9 +153,10 @@ class List(ListCore[K, V], _Appending[K, V, V]):
         await self._write(self.keep_last_op(key, count))
 
     def watch(self, *, cursor: str | None = None, start: Start = "now",
-              key_groups: range | None = None) -> AsyncGenerator[FeedPage[K, None, V], None]:
+              key_groups: range | None = None,
+              keep_undecodable: bool = False) -> AsyncGenerator[FeedPage[K, None, V], None]:
         """Yield the pages of the change feed, as Value.watch does."""
-        return AsyncItems(self._watch(None, self._values, cursor, start, key_groups))
+        return AsyncItems(self._watch(None, self._values, cursor, start, key_groups, keep_undecodable))
 
     async def update(self, key: K, elements: Iterable[V]) -> None:
         """Replace the list."""
@@ -189,9 +196,11 @@ class Map(MapCore[K, U, V], _State[K, V, tuple[U, V | None]]):
         return AsyncItems(self._items(key, bounds, reverse, limit))
 
     def watch(self, *, cursor: str | None = None, start: Start = "now",
-              key_groups: range | None = None) -> AsyncGenerator[FeedPage[K, U, V], None]:
+              key_groups: range | None = None,
+              keep_undecodable: bool = False) -> AsyncGenerator[FeedPage[K, U, V], None]:
         """Yield the pages of the change feed, as Value.watch does."""
-        return AsyncItems(self._watch(self._user_keys, self._values, cursor, start, key_groups))
+        return AsyncItems(
+            self._watch(self._user_keys, self._values, cursor, start, key_groups, keep_undecodable))
 
     async def remove_range(self, key: K, bounds: Bounds[U]) -> None:
         """Remove the entries whose user keys are within the bounds, atomically."""
@@ -276,11 +285,12 @@ class _Timers(TimersCore[K]):
 class EventTimers(_Timers[K]):
     """Timers that are due when a worker's watermark reaches them."""
 
-    async def due(self, watermark: datetime, *, key_groups: range | None = None,
+    async def due(self, watermark: datetime | None, *, key_groups: range | None = None,
                   limit: int = 1000) -> list[Timer[K]]:
         """Return timers at or before the watermark, of all namespaces and earliest first.
 
-        It follows the client's earlier writes. A timer is returned until it is consumed.
+        It follows the client's earlier writes. A timer is returned until it is consumed. If more are due,
+        shards and key groups share the page. None is due without a watermark.
         """
         return await self._due_by(watermark, key_groups, limit)
 
@@ -315,6 +325,31 @@ class Owner(OwnerCore[K]):
         """Read the stored positions after a batch has failed. No earlier batch applies afterwards."""
         await self._reload()
 
+    async def declare_partitions(self, partitions: Mapping[str, range | None]) -> None:
+        """Store for which key groups each partition has records; None means all. Call it before `offset`.
+
+        Then no other key group holds its offset back, whoever takes over, and a record for another one is
+        refused. A declared partition holds the watermark back until it has one or is idle. Repeating this
+        changes nothing. It needs cluster version 5.
+        """
+        await declare_partitions(self, partitions)
+
+    async def forget_partitions(self, *partitions: str) -> None:
+        """Remove partitions from the owner's key groups, with their offsets, watermarks and declarations.
+
+        Their records would apply again, so forget only what the source no longer gives to any worker.
+        Unknown names are ignored. After an error, call reload and repeat it.
+        """
+        await forget_partitions(self, partitions)
+
+    async def reset_partition(self, partition: str, offset: int) -> None:
+        """Make an offset the next one of a partition in the owner's key groups, and remove its watermark.
+
+        Records from there on apply even if they have before, and earlier ones never do. After an error,
+        call reload and repeat it.
+        """
+        await reset_partition(self, partition, offset)
+
 
 class Job(JobCore[K]):
     """Has an owner and a source position for each key group."""
@@ -330,6 +365,22 @@ class Job(JobCore[K]):
     async def owners(self, key_groups: range | None = None) -> list[GroupOwner]:
         """List the key groups that were ever acquired, in order."""
         return await self._owners(key_groups)
+
+    async def partitions(self, key_groups: range | None = None) -> list[Partition]:
+        """List the partitions that any of the key groups has stored, by name."""
+        return await self._partitions(key_groups)
+
+    async def watermark(self) -> datetime | None:
+        """Return Owner.watermark for what all key groups have stored, or None until every worker has one."""
+        return await self._watermark()
+
+    async def advance_watermark(self) -> datetime | None:
+        """Let the keyspace's states expire as far as is safe, and return that time if there is one yet.
+
+        That is up to the watermark of this job and of the others that have any, and to just before the
+        first event timer that is still set. Any worker may call it at any moment.
+        """
+        return await self._advance_watermark()
 
 
 class Keyspace(KeyspaceCore[K]):
@@ -396,6 +447,8 @@ class Keyspace(KeyspaceCore[K]):
         """Tell every shard that event time has reached this point. It is safe to repeat.
 
         It follows the batches that were started before, and the records that this client's Joiners hold.
+        With several workers, use OwnedBatch.watermark and Job.advance_watermark. A time that a job of the
+        keyspace with such watermarks has not reached raises PreconditionFailed.
         """
         await self._advance_watermark(event_time)
 
