@@ -42,15 +42,17 @@ func main() {
 	ctx := context.Background()
 	client := must(keel.Open(ctx, strings.Split(*endpoints, ","), keel.WithCertsDir(*certsDir), keel.WithCallTimeout(time.Minute)))
 	space := client.Keyspace(*keyspace, keel.String.Type())
-	delay := must(keel.DeclareReducing(ctx, space, "delay", "sum", keel.Int64)) // a namespace per open day
+	expiring := space.WithTTL(keel.TTL{Duration: 48 * time.Hour, EventTime: true})
+	delay := must(keel.DeclareReducing(ctx, expiring, "delay", "sum", keel.Int64)) // a namespace per open day
 	ends := must(keel.DeclareEventTimers(ctx, space, "ends"))
 	days := must(keel.DeclareList(ctx, space.WithFeed(keel.Feed{}), "days", keel.String))
-	owner := must(must(keel.DeclareJob(ctx, space, "daily")).AcquireShare(ctx, *worker, *workers))
+	job := must(keel.DeclareJob(ctx, space, "daily"))
+	owner := must(job.AcquireShare(ctx, *worker, *workers))
 	batch, start := owner.Batch(), must(owner.Offset("flights"))
-	// commit stores the flights so far, and closes the days that have ended by the watermark.
-	commit := func(watermark time.Time) {
-		for must(batch.Commit(ctx)); ; must(batch.Commit(ctx)) {
-			due := must(ends.Due(ctx, owner.KeyGroups(), watermark, 1000))
+	// commit stores the flights so far, and closes the days that end by the watermark, or so many days after it.
+	commit := func(today time.Time, after int) {
+		for must(batch.Watermark("flights", today).Commit(ctx)); ; must(batch.Commit(ctx)) {
+			due := must(ends.Due(ctx, owner.KeyGroups(), must(owner.Watermark()).AddDate(0, 0, after), 1000))
 			reads, sums := client.ReadBatch(), make([]*keel.Future[int64], len(due))
 			if batch = owner.Batch(); len(due) == 0 {
 				return
@@ -70,10 +72,12 @@ func main() {
 		if day.Before(today) {
 			log.Fatalf("flight %d is of an earlier day than the one before it; sort the input by date", offset+1)
 		} else if offset >= start && (day.After(today) || batch.Len() >= 2000) {
-			commit(day)
+			commit(day, 0)
+			must(job.AdvanceWatermark(ctx)) // only as far as the slowest worker
 		}
 		if end := day.AddDate(0, 0, 1); offset >= start && owner.Owns(airport) {
-			batch.Record("flights", offset, delay.In(dayBefore(end)).AddOp(airport, minutes), ends.SetOp(airport, end))
+			add := delay.In(dayBefore(end)).AddOp(airport, minutes).At(day)
+			batch.Record("flights", offset, add, ends.SetOp(airport, end))
 		} else if offset >= start {
 			batch.Record("flights", offset)
 		}
@@ -82,9 +86,9 @@ func main() {
 	if offset < start {
 		log.Fatalf("the job has read %d flights and the input has %d; for another input use another --keyspace", start, offset)
 	} else if *final {
-		today = today.AddDate(0, 0, 1)
+		commit(today, 1)
 	}
-	commit(today)
+	commit(today, 0)
 	must(0, errors.Join(owner.Flush(ctx), client.Close(ctx)))
 }
 

@@ -40,13 +40,17 @@ def flights(by: str) -> Iterator[tuple[str, datetime, int]]:
 
 def run(client: keelstate.Client, args: argparse.Namespace) -> None:
     space = client.keyspace(args.keyspace, STRING)
-    delay = space.reducing("delay", "sum", INT64)  # a namespace per open day
+    ttl = keelstate.TTL(2 * DAY, event_time=True)
+    delay = space.reducing("delay", "sum", INT64, ttl=ttl)  # a namespace per open day
     ends = space.event_timers("ends")
     days = space.list("days", STRING, feed=keelstate.Feed())
-    owner = space.job("daily").acquire_share(args.worker, args.workers)
+    job = space.job("daily")
+    owner = job.acquire_share(args.worker, args.workers)
 
-    def close_days(watermark: datetime) -> None:
-        while due := ends.due(watermark, key_groups=owner.key_groups):
+    def close_days(after: timedelta = timedelta()) -> None:
+        """Close the days that end by the watermark, or so long after it."""
+        watermark = owner.watermark()
+        while watermark and (due := ends.due(watermark + after, key_groups=owner.key_groups)):
             reads, batch = client.read_batch(), owner.batch()
             names = [str((timer.time - DAY).date()) for timer in due]
             sums = [reads.add(delay.namespace(name).get_op(timer.key)) for timer, name in zip(due, names)]
@@ -63,20 +67,21 @@ def run(client: keelstate.Client, args: argparse.Namespace) -> None:
             sys.exit(f"flight {offset + 1} is of an earlier day than the one before it; "
                      "sort the input by date")
         if offset >= start and (day > today or len(batch) >= 2000):
-            batch.commit()
-            close_days(day)
+            batch.watermark("flights", day).commit()
+            close_days()
+            job.advance_watermark()  # only as far as the slowest worker
             batch = owner.batch()
         if offset >= start and owner.owns(airport):
-            batch.record("flights", offset, delay.namespace(str(day.date())).add_op(airport, minutes),
-                         ends.set_op(airport, day + DAY))
+            add = delay.namespace(str(day.date())).at(day).add_op(airport, minutes)
+            batch.record("flights", offset, add, ends.set_op(airport, day + DAY))
         elif offset >= start:
             batch.record("flights", offset)
         today, offset = day, offset + 1
     if offset < start:
         sys.exit(f"the job has read {start} flights and the input has {offset}; "
                  "for another input use another --keyspace")
-    batch.commit()
-    close_days(today + DAY if args.final else today)
+    batch.watermark("flights", today).commit()
+    close_days(DAY if args.final else timedelta())
     owner.flush()
 
 
