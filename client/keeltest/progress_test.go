@@ -15,7 +15,8 @@ func TestAChangeThatDoesNotFitIsNamedAndCanBePassed(t *testing.T) {
 	ok(c.client.Batch().Add(loose.PutOp(7, "a", 1), loose.PutOp(7, "b\x1b", "x"), loose.PutOp(7, "c", 3)).Commit(ctx))(t)
 	const named = `key "7", namespace "w", user key "b\x1b"`
 	for _, start := range []keel.FeedStart{keel.FromOldest, keel.FromContent} {
-		refused(t, feedError(typed.Watch(ctx, keel.WatchOptions{Start: start})), keel.ErrCorrupt, named, "KeepUndecodable")
+		refused(t, feedError(typed.Watch(ctx, keel.WatchOptions{Start: start})),
+			keel.ErrCorrupt, named, "KeepUndecodable")
 		got, cursor, err := drain(typed.Watch(ctx, keel.WatchOptions{Start: start, KeepUndecodable: true}))
 		if err != nil || len(got) != 3 || got[0].Undecodable != nil || got[1].UserKey != "b\x1b" || got[2].Value != 3 ||
 			string(got[1].Undecodable.Value) != `"x"` {

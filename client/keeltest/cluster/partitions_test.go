@@ -34,7 +34,8 @@ func (l *logging) startDivided(c *keel.Client, o *keel.Owner, declare bool, end 
 				key := keyOf(offset)
 				b.Record(name, uint64(offset))
 				if o.Owns(key) && groups.Contains(keygroup.GroupOf(keygroup.HashCodeOf(key), all.Len())) {
-					b.Record(name, uint64(offset), l.list.AddOp(key, offset), l.timers.SetOp(key, time.UnixMilli(offset)))
+					b.Record(name, uint64(offset), l.list.AddOp(key, offset),
+						l.timers.SetOp(key, time.UnixMilli(offset)))
 				}
 			}
 			b.Watermark(name, time.UnixMilli(offset)).Start(l.ctx)
@@ -66,7 +67,8 @@ func TestADividedSourceAppliesOnceThroughTakeoversReshapingAndARollback(t *testi
 	}
 	for round, workers := range []int{3, 1, 5, 2, 4} { // each is replaced with batches on their way
 		for worker := range workers {
-			l.startDivided(c, l.acquire(worker, workers), round == 0, func() int64 { return rnd.Int64N(60 * int64(round+1)) })
+			l.startDivided(c, l.acquire(worker, workers), round == 0,
+				func() int64 { return rnd.Int64N(60 * int64(round+1)) })
 		}
 		if round == 2 {
 			r.merge(r.split(1), 2)

@@ -46,7 +46,8 @@ func TestDamageAndOtherVersionsAreNamed(t *testing.T) {
 	if _, err := ParseRecord([]byte{2}); !errors.Is(err, base.ErrFormatVersion) {
 		t.Errorf("a record of version 2: %v", err)
 	}
-	for position, want := range map[string]error{"KSO\x03": base.ErrFormatVersion, "KSO": base.ErrInvalid, "lsn 7": base.ErrInvalid,
+	for position, want := range map[string]error{"KSO\x03": base.ErrFormatVersion, "KSO": base.ErrInvalid,
+		"lsn 7":            base.ErrInvalid,
 		"KSO\x01\x01a\x00": base.ErrInvalid, "KSO\x01\x01b\x01\x01a\x01": base.ErrInvalid, "KSO\x01\x01a": base.ErrInvalid} {
 		if _, err := ParsePartitions([]byte(position)); !errors.Is(err, want) {
 			t.Errorf("%q: %v", position, err)
