@@ -8,6 +8,7 @@ import sys
 import threading
 import warnings
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from types import FrameType
 from unittest import mock
@@ -22,7 +23,7 @@ TERMINATED = """
 import atexit, signal, sys
 from keelstate import INT64, STRING, Client, _lane
 
-atexit.register(lambda: print(client._api.connection._closed.is_set()))
+atexit.register(lambda: print(client._api.connection._closed.is_set))
 with Client(sys.argv[1], direct=True, timeout=90) as client:
     signal.signal(signal.SIGTERM, lambda *_: (client.close(), sys.exit(3)))
     _lane.Lane.add = lambda *_: signal.raise_signal(signal.SIGTERM)
@@ -33,22 +34,19 @@ with Client(sys.argv[1], direct=True, timeout=90) as client:
 class Interrupter:
     """Runs a handler where Python looks for signals: as a function begins, and after a built-in one."""
 
-    def __init__(self, every_step: bool) -> None:
+    def __init__(self, point_of: Callable[[FrameType], object]) -> None:
         self.seen: set[object] = set()
-        self._every_step = every_step  # or else only where one of the client's locks is held
+        self._point_of = point_of  # false where nothing is to happen
 
-    def run(self, call: Callable[[], object], handler: Callable[[], None], *locks: object) -> bool:
+    def run(self, call: Callable[[], object], handler: Callable[[], None]) -> bool:
         """Interrupt the call at one new point, and say whether there was one."""
         before = len(self.seen)
 
         def profile(frame: FrameType, event: str, _: object) -> None:
-            ours = frame.f_globals.get("__name__", "").startswith("keelstate._")
-            point = frame.f_code, self._every_step and frame.f_lasti
-            if ours and event in ("call", "c_return") and point not in self.seen:
-                if self._every_step or any(map(held, locks)):
-                    self.seen.add(point)
-                    sys.setprofile(None)
-                    handler()
+            if event in ("call", "c_return") and (point := self._point_of(frame)) and point not in self.seen:
+                self.seen.add(point)
+                sys.setprofile(None)
+                handler()
 
         sys.setprofile(profile)
         try:
@@ -56,6 +54,11 @@ class Interrupter:
         finally:
             sys.setprofile(None)
         return len(self.seen) > before
+
+
+def step(frame: FrameType | None, *modules: str) -> object:
+    """Return the position of a frame, if it is in one of the modules."""
+    return frame and frame.f_globals.get("__name__", "").startswith(modules) and (frame.f_code, frame.f_lasti)
 
 
 def interrupt() -> None:
@@ -75,7 +78,10 @@ class Interrupts(ClusterTest):
 
     def test_close_under_the_locks_of_a_call(self) -> None:
         self.enterContext(mock.patch("keelstate._interrupts._CLOSE_SECONDS", 3600))
-        points, more = Interrupter(every_step=False), True
+
+        def function_under_a_lock(frame: FrameType) -> object:
+            locked = held(connection.routing_lock) or held(connection.paths.lock)
+            return locked and step(frame, "keelstate._") and frame.f_code
 
         def work() -> None:
             value = client.keyspace(self.name, STRING).value("v", INT64)
@@ -87,11 +93,12 @@ class Interrupts(ClusterTest):
             client.close()
             client.close()
 
+        points, more = Interrupter(function_under_a_lock), True
         while more:
             with self.connect(direct=True) as client:
                 connection = client._api.connection
                 try:
-                    more = points.run(work, handler, connection.routing_lock, connection.paths.lock)
+                    more = points.run(work, handler)
                 except Error as e:
                     self.assertEqual(e.reason, "closed", e)
             with self.fails("closed"):
@@ -103,7 +110,7 @@ class Interrupts(ClusterTest):
         self.enterContext(mock.patch("sys.unraisablehook"))  # of interrupts in finalizers
         client = self.connect(direct=True)
         log = client.keyspace(self.name, STRING).list("l", INT64)
-        points, more, number = Interrupter(every_step=True), True, 0
+        points, more, number = Interrupter(lambda frame: step(frame, "keelstate._")), True, 0
 
         def work() -> None:
             client.batch().add(log.add_many_op((key, number + 1) for key in KEYS)).commit()
@@ -119,6 +126,25 @@ class Interrupts(ClusterTest):
         self.assertGreater(len(points.seen), 100)
         for stored in map(log.get, KEYS):
             self.assertEqual(stored, sorted({*stored, *range(2, number + 1, 2)}))
+
+    def test_keyboard_interrupt_leaves_no_lock_of_grpc_held(self) -> None:
+        def around_a_lock(frame: FrameType) -> object:
+            point = step(frame, "threading", "contextlib"), step(frame.f_back, "grpc")
+            return all(point) and "__del__" not in str(point) and point
+
+        def work() -> None:
+            self.assertEqual([value.get("k")], [item.value for item in value.scan()])
+
+        value, points, more = self.space.value("v", INT64), Interrupter(around_a_lock), True
+        value.set("k", 1)
+        with mock.patch("threading.excepthook") as died, self.client, ThreadPoolExecutor(1) as other:
+            while more:
+                try:
+                    more = points.run(work, interrupt)
+                except KeyboardInterrupt:
+                    other.submit(work).result()
+        self.assertGreater(len(points.seen), 5)
+        died.assert_not_called()
 
     def test_every_call_ends_when_the_node_hangs(self) -> None:
         client = self.connect(direct=True)

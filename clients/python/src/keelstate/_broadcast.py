@@ -12,6 +12,7 @@ from ._api import Api
 from ._codecs import Codec, check_codecs
 from ._errors import Error, check_texts, entries_of, invalid
 from ._fork import using_grpc
+from ._interrupts import uninterrupted
 from ._link import Attempt, Link
 from ._states import K, V
 from .v1 import nonkeyed_pb2 as pb
@@ -31,9 +32,9 @@ class Update(Generic[K, V]):
 
 def _join_pages(stream: Iterator[pb.BroadcastPage]) -> pb.BroadcastPage:
     """Receive all pages of one revision."""
-    whole = page = next(stream)
+    whole = page = uninterrupted(stream.__next__)
     while page.more:
-        page = next(stream)
+        page = uninterrupted(stream.__next__)
         whole.entries.extend(page.entries)
     return whole
 

@@ -24,6 +24,7 @@ from ._probes import Probe, Probes
 from ._retries import Retries
 from ._threads import Threads
 from ._tls import Certificates
+from ._waiting import Signal, block
 from .v1.common_pb2 import ErrorDetail
 
 T = TypeVar("T")
@@ -59,7 +60,7 @@ class Connection:
         self._reloading = threading.Lock()
         self._ticking = False
         self._lock = self.paths.lock
-        self._closed = threading.Event()
+        self._closed = Signal()
         self._pid = os.getpid()
 
     def check_process(self) -> None:
@@ -148,7 +149,7 @@ class Connection:
         return Attempt(link, seconds, self.paths.cluster, self.paths.use(link))
 
     def _check_open(self, retries: Retries) -> None:
-        if self.closing and (self._closed.is_set() or self.closer is not threading.current_thread()):
+        if self.closing and (self._closed.is_set or self.closer is not threading.current_thread()):
             raise closed(retries.maybe_applied)
 
     def _failed(self, retries: Retries, attempt: Attempt, why: ErrorDetail) -> bool:
@@ -200,7 +201,7 @@ class Connection:
 
     def pause(self, seconds: float) -> None:
         """Wait, but no longer than until the client is closed."""
-        self._closed.wait(seconds)
+        block(self._closed, seconds)
 
     def _start_ticking(self) -> None:
         with self._lock:
@@ -222,10 +223,9 @@ class Connection:
         self.paths.close()
 
 
-def _keep_ticking(method: Callable[[], Callable[[], None] | None], stop: threading.Event,
-                  paths: Paths) -> None:
+def _keep_ticking(method: Callable[[], Callable[[], None] | None], stop: Signal, paths: Paths) -> None:
     """Run until the client is closed, or was dropped without that."""
-    while not stop.wait(_TICK_SECONDS):
+    while not block(stop, _TICK_SECONDS):
         if (tick := method()) is None:
             return paths.close()
         with suppress(RuntimeError):  # no thread can be started now; revocations must still be followed

@@ -7,7 +7,9 @@ lock of ours or of gRPC until the handler returns, and an exception of the handl
 import atexit
 import inspect
 import threading
+import traceback
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from queue import SimpleQueue
 from typing import Any, TypeVar
@@ -15,6 +17,7 @@ from typing import Any, TypeVar
 T = TypeVar("T")
 
 _CLOSE_SECONDS = 5.0
+_NOT_LOCKED = ("cannot release un-acquired lock", "release unlocked lock")
 
 
 def held(lock: Any) -> bool:
@@ -22,32 +25,54 @@ def held(lock: Any) -> bool:
     return bool(lock._is_owned())  # threading.Condition relies on it too
 
 
+def release_locks(error: BaseException) -> None:
+    """Release what a handler's exception has left locked, which would stop gRPC's threads for good.
+
+    gRPC takes its locks through Conditions and generators. Their `with` is Python code, so the exception can
+    come when the lock is held and no block guards it.
+    """
+    for frame, _ in traceback.walk_tb(error.__traceback__):
+        module = frame.f_globals.get("__name__")
+        if module in ("threading", "contextlib") and frame.f_code.co_name in ("__enter__", "__exit__"):
+            manager: Any = frame.f_locals.get("self")
+            with suppress(AttributeError):  # it is another kind of manager, or has no RLock
+                if module == "contextlib":
+                    manager.gen.close()
+                elif held(manager._lock):
+                    manager.release()
+    # Condition.wait was interrupted while it did not have its lock, and that has hidden the exception.
+    if isinstance(error, RuntimeError) and error.__context__ and str(error) in _NOT_LOCKED:
+        raise error.__context__ from None
+
+
 def _start(work: Callable[[], None], name: str) -> threading.Thread | None:
     thread = threading.Thread(target=work, name="keelstate-" + name, daemon=True)
     try:
         thread.start()
-    except RuntimeError:  # the interpreter is exiting
-        work()
+    except RuntimeError as e:
+        if "new thread" not in str(e):
+            raise
+        work()  # the interpreter is exiting
         return None
     return thread
 
 
 def uninterrupted(work: Callable[[], T]) -> T:
-    """Make a rare change of shared state in a thread where no handler can leave it half done."""
+    """Do work where no handler can leave it half done. It costs a thread, so it is not for every request."""
     if threading.get_ident() != threading.main_thread().ident:
         return work()
-    outcome: SimpleQueue[T | BaseException] = SimpleQueue()
+    outcome: SimpleQueue[list[T] | BaseException] = SimpleQueue()  # a call of gRPC is an exception too
 
     def report() -> None:
         try:
-            outcome.put(work())
+            outcome.put([work()])
         except BaseException as e:
             outcome.put(e)
 
     _start(report, "change")
     if isinstance(result := outcome.get(), BaseException):
         raise result
-    return result
+    return result[0]
 
 
 def _within_a_call() -> bool:

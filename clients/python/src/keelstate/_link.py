@@ -3,12 +3,14 @@
 import threading
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, NamedTuple, TypeVar
 
 import grpc
 from google.protobuf.message import Message
 
 from ._errors import never_connected, node_detail, refusal, tls_hint, transport_detail
+from ._interrupts import uninterrupted
 from ._relay import relay_target
 from ._tls import Certificates
 from ._trust import Untrusted
@@ -133,18 +135,22 @@ class Attempt:
 
     def begin(self, method: str, request: Message, reply: type[Message]) -> Any:
         """Return the future of a call, which can be cancelled."""
-        return self._invoke("unary_unary", method, request.SerializeToString(), reply, future=True)
+        return self._start("unary_unary", method, request.SerializeToString(), reply)
 
     def probe(self) -> Any:
         """Return the future of the node's topology."""
-        return self._invoke("unary_unary", "Cluster/GetTopology", b"", cluster_pb2.Topology, future=True)
+        return self._start("unary_unary", "Cluster/GetTopology", b"", cluster_pb2.Topology)
 
     def stream(self, method: str, request: Message, reply: type[Message]) -> Any:
-        return self._invoke("unary_stream", method, request.SerializeToString(), reply)
+        return self._start("unary_stream", method, request.SerializeToString(), reply)
 
     def exchange(self, method: str, requests: Iterator[bytes], reply: type[Message]) -> Any:
         """Open a stream in both directions. It has no deadline."""
-        return self._invoke("stream_stream", method, requests, reply)
+        return self._start("stream_stream", method, requests, reply)
+
+    def _start(self, kind: str, method: str, request: bytes | Iterator[bytes], reply: type[Message]) -> Any:
+        """One thread of gRPC serves all such calls of a channel. A half-started one makes it miscount."""
+        return uninterrupted(partial(self._invoke, kind, method, request, reply, kind == "unary_unary"))
 
     def _invoke(self, kind: str, method: str, request: bytes | Iterator[bytes], reply: type[Message],
                 future: bool = False) -> Any:

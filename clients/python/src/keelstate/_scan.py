@@ -10,6 +10,7 @@ import grpc
 from ._connection import ATTEMPT_SECONDS
 from ._errors import from_detail, refusal
 from ._fork import using_grpc
+from ._interrupts import uninterrupted
 from ._reader import read_again
 from ._router import NO_REPLICA, Pace, Router
 from ._topology import Route
@@ -49,7 +50,7 @@ def stream(router: Router, route: Route, request: pb.ScanRequest,
                 timer.daemon = True
                 timer.start()
                 try:
-                    page = next(call, None)
+                    page = uninterrupted(lambda: next(call, None))
                 finally:
                     timer.cancel()
                 if page is None:

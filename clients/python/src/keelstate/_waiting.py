@@ -14,6 +14,7 @@ from contextlib import asynccontextmanager, closing, suppress
 from typing import Any, TypeVar
 
 from ._errors import Error, closed
+from ._interrupts import release_locks
 
 T = TypeVar("T")
 
@@ -216,7 +217,17 @@ def run(call: Awaitable[T]) -> T:
     except StopIteration as end:
         result: T = end.value
         return result
+    except (Error, StopAsyncIteration):
+        raise
+    except BaseException as e:
+        release_locks(e)
+        raise
     raise RuntimeError("a call of the blocking client was suspended")
+
+
+def block(signal: Signal, seconds: float) -> bool:
+    """Say whether the signal comes in time. Unlike an Event's wait, an interrupt leaves nothing locked."""
+    return run(Waiter().wait(signal, time.monotonic() + seconds))
 
 
 def each(pages: AsyncGenerator[Iterable[T], None]) -> Generator[T, None, None]:
