@@ -46,7 +46,7 @@ func TestPythonWheel(t *testing.T) {
 		t.Run(libraries, func(t *testing.T) {
 			site := t.TempDir()
 			from := site // where grpcio and protobuf must come from
-			pytest, passed := []string{"-m", "pytest", "-p", "no:cacheprovider", "-q"}, "7 passed"
+			pytest, passed := []string{"-m", "pytest", "-p", "no:cacheprovider", "-q"}, "6 passed"
 			if libraries == "debian" {
 				from = "/usr/lib/python3/"
 				pytest, passed = append(pytest, "--ignore", "test_metrics.py"), "3 passed" // without the extra
@@ -64,6 +64,17 @@ func TestPythonWheel(t *testing.T) {
 			}
 			if out, err := python(t, site, node+"-absent", pytest...); err == nil || !strings.Contains(out, "set KEELSTATE_NODE_BINARY to its path") {
 				t.Errorf("without a node: %v\n%s", err, out)
+			}
+			// Both facades have batches. Single writes are routed in the blocking one, and streamed in asyncio.
+			facade, result := "aio", " 0 failed, 0 skipped"
+			if libraries == "debian" {
+				facade, result = "blocking", " 0 failed, 1 skipped" // the metrics need the extra
+			}
+			suite := exec.CommandContext(t.Context(), "go", "run", "../../client/internal/protocolsuite", "-parallel=8",
+				debianPython, "-B", "../../clients/python/tests/protocol_driver.py", facade)
+			suite.Env = append(suite.Environ(), "PYTHONPATH="+site)
+			if out, err := suite.CombinedOutput(); err != nil || !strings.Contains(string(out), result) {
+				t.Errorf("the protocol suite: %v\n%s", err, out)
 			}
 		})
 	}

@@ -75,34 +75,6 @@ class Pipeline(Tapped):
         self.client._api.connection.call("Cluster/CloseSession", request, cluster_pb2.CloseSessionResponse)
         self.space.list("l", INT64)  # listing states makes the node catch up
 
-    def test_requests_name_their_predecessor_and_floor(self):
-        self.tap.rule = lambda request: LOSE_ANSWER
-        pending = [self.start(n) for n in (1, 2, 3)]
-        until(lambda: len(self.tap.lost_answers) >= 3)
-        self.assertEqual([(r.sequence, r.previous, r.floor) for _, _, r in self.tap.requests[:3]],
-                         [(2, 0, 2), (3, 2, 2), (4, 3, 2)])
-        self.tap.heal()
-        self.assertEqual([batch.wait().parts[0].replayed for batch in pending], [True] * 3)
-        self.assertEqual(self.log.get("k"), [0, 1, 2, 3])
-
-    def test_order_survives_losses_beyond_the_window(self):
-        verdicts = {5: LOSE_ANSWER} | dict.fromkeys(range(300, 701), LOSE_REQUEST)
-        self.tap.rule = lambda request: verdicts.get(request.sequence, PASS)
-        pending = [self.start(n) for n in range(1, 700)]
-        until(lambda: len(self.tap.requests) >= 3 + 512)
-        self.assertEqual(max(request.sequence for _, _, request in self.tap.requests), 4 + 512)
-        self.tap.heal()
-        self.client.flush()
-        self.assertTrue(all(batch.done() and batch.wait(0) for batch in pending))
-        self.assertEqual(self.log.get("k"), list(range(700)))
-
-    def test_a_silent_node_is_given_up(self):
-        verdicts = [LOSE_ANSWER]
-        self.tap.rule = lambda request: verdicts.pop() if verdicts else PASS
-        with mock.patch("keelstate._lane.ATTEMPT_SECONDS", 0):
-            self.start(1).wait()
-        self.assertEqual(self.log.get("k"), [0, 1])
-
     def test_a_single_write_follows_open_batches(self):
         self.tap.rule = lambda request: LOSE_REQUEST
         self.start(1)
@@ -167,17 +139,6 @@ class Pipeline(Tapped):
             self.tap.heal()
             self.start(3).wait()
         self.assertEqual(self.log.get("k"), [0, 1, 2, 3])
-
-    def test_an_open_write_never_moves_to_another_session(self):
-        self.tap.rule = lambda request: LOSE_ANSWER
-        pending = self.start(1)
-        until(lambda: self.tap.lost_answers)
-        self.end_session()
-        self.tap.heal()
-        with self.fails("session_ended", kind=OutcomeUnknown):
-            pending.wait()
-        self.start(2).wait()
-        self.assertEqual(self.log.get("k"), [0, 1, 2])
 
     def test_an_idle_session_is_renewed_or_replaced(self):
         writer = self.client._api.writer

@@ -1,10 +1,9 @@
-import time
 from contextlib import contextmanager
 from unittest import mock
 
 import grpc
 
-from keelstate import INT64, STRING, OutcomeUnknown
+from keelstate import INT64, STRING
 from keelstate._connection import Attempt
 from keelstate.v1 import cluster_pb2
 from support import ENDPOINTS, ClusterTest
@@ -62,23 +61,6 @@ class Retries(ClusterTest):
         with losing_replies(1, lambda _: rules.put("k", 2)):
             rules.put("k", 1)
         self.assertEqual(rules.get("k"), 2)
-
-    def test_timeout_is_an_unknown_outcome(self):
-        log = self.space.list("l", INT64)
-        log.add("k", 1)
-        with losing_replies(1) as lost, mock.patch("keelstate._retries.time") as clock:
-            clock.monotonic = lambda: time.monotonic() + 3600 * len(lost)
-            self.assertRaises(OutcomeUnknown, log.add, "k", 2)
-        log.add("k", 3)
-        self.assertEqual(log.get("k"), [1, 2, 3])
-
-    def test_session_ends_before_the_retry(self):
-        log = self.space.list("l", INT64)
-        with losing_replies(1, lambda request: self.end_session(request.session)):
-            with self.fails("session_ended", kind=OutcomeUnknown):
-                log.add("k", 1)
-        log.add("k", 2)
-        self.assertEqual(log.get("k"), [1, 2])
 
     def test_idle_session_is_renewed_or_replaced(self):
         log = self.space.list("l", INT64)

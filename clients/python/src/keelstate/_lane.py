@@ -11,6 +11,7 @@ from ._connection import ATTEMPT_SECONDS
 from ._errors import refusal
 from ._parts import DIVIDED, Part
 from ._pipe import WRITES, Pipe
+from ._retries import MAX_INTERNAL
 from ._router import NO_REPLICA, Pace, Router
 from ._sessions import Session
 from ._topology import Route, Span
@@ -18,15 +19,19 @@ from .v1 import common_pb2, state_pb2
 from .v1.common_pb2 import OUTCOME_NOT_APPLIED, ErrorDetail
 
 _WINDOW = 512  # below the number of records that a shard keeps of a session
-_MAX_INTERNAL = 3  # the next node may fail at the same request
 _LEADER_GRACE_SECONDS = 0.5
 _RAMP_START = 4
-_FINAL = frozenset((
-    "precondition_failed", "invalid_argument", "too_large", "undeclared_state", "wrong_kind", "out_of_range",
-    "conflict", "not_found", "unsupported", "rolled_back", "session_forgotten_number", "permission_denied",
-    "fenced", "position_mismatch", "quota_exceeded"))
-# The shard does not look up its record for these, so an earlier attempt may have been applied.
-_UNRECORDED = ("permission_denied", "undeclared_state", "rolled_back", "quota_exceeded")
+# These hold for all attempts: the session records them, or each attempt would get them.
+_CONCLUSIVE = frozenset((
+    "precondition_failed", "invalid_argument", "too_large", "wrong_kind", "out_of_range", "conflict",
+    "not_found", "unsupported", "session_forgotten_number", "fenced", "position_mismatch"))
+_OF_ONE_NODE = ("closed", "identity_mismatch", "unauthenticated")
+
+
+def _final(why: ErrorDetail) -> bool:
+    """Going by the detail covers the reasons of later releases too."""
+    refused = not why.retryable and why.outcome == OUTCOME_NOT_APPLIED and why.reason not in _OF_ONE_NODE
+    return refused or why.reason in _CONCLUSIVE
 
 
 class Write:
@@ -158,12 +163,12 @@ class Lane:
             self._on_session_end(why)
         elif answered and (why.reason, why.field) == ("wrong_range", "atomic"):
             self._decided(write, DIVIDED, False)
-        elif why.reason in _FINAL and (answered or why.reason == "permission_denied"):
+        elif _final(why) and (answered or why.reason == "permission_denied"):
             if why.reason == "rolled_back":
                 self._router.refresh()
-            unrecorded = write.maybe and not write.replayed and why.reason in _UNRECORDED
+            unrecorded = write.maybe and not write.replayed and why.reason not in _CONCLUSIVE
             self._decided(write, why, unknown or unrecorded)
-        elif write.internal >= _MAX_INTERNAL or self._router.turned_away(route, why, write.refusers):
+        elif write.internal >= MAX_INTERNAL or self._router.turned_away(route, why, write.refusers):
             self._resolve(write, why, unknown or write.maybe)
         else:
             write.maybe |= unknown

@@ -1,4 +1,4 @@
-"""The client's OpenTelemetry metrics. docs/metrics.md has their names, which all clients share."""
+"""The client's OpenTelemetry metrics. All clients share the names in docs/client-metrics.md."""
 
 import importlib
 import time

@@ -12,6 +12,7 @@ from .v1.common_pb2 import OUTCOME_NOT_APPLIED, ErrorDetail
 
 # These are not marked retryable, but every request of this client is safe to repeat.
 _TRY_ANOTHER_NODE = ("outcome_unknown", "deadline", "closed", "disk_failed", "identity_mismatch")
+MAX_INTERNAL = 3  # attempts of a write that meet `internal`; the next node may fail at the same request
 _UNTRIED = refusal("deadline", "the timeout passed before the request could be sent; check the cluster's "
                    "status, or use a longer timeout")
 
@@ -28,6 +29,7 @@ class Retries:
         self._writes, self._also = writes, also
         self._failures = Failures()
         self._pause = 0.01
+        self._internal = 0
 
     def note(self, attempt: Attempt, why: ErrorDetail) -> bool:
         """Take in a failure, and say whether another attempt may succeed."""
@@ -36,7 +38,10 @@ class Retries:
         # An attempt that had only the last moment of the call says nothing new about its address.
         if why.reason != "deadline" or path not in self._failures or (attempt.seconds or 0) > self._pause:
             self.why = self._failures[path] = why
-        if why.reason == "unauthenticated":
+        if why.reason == "internal" and self._writes:
+            self._internal += 1
+            return self._internal < MAX_INTERNAL
+        if why.reason in ("unauthenticated", "identity_mismatch"):
             if attempt.on_trial or attempt.link.retired:
                 return True
             self.untrusted.add(path)

@@ -20,10 +20,11 @@ class Session:
     id: int
     renewed: float
     incarnation: int  # the only one in which its writes can apply
+    lease: float  # in seconds, as granted
     sequence: int = 0
 
     def due(self) -> bool:
-        return time.monotonic() - self.renewed >= _RENEW_SECONDS
+        return time.monotonic() - self.renewed >= min(_RENEW_SECONDS, self.lease / 2)
 
 
 class Sessions:
@@ -80,7 +81,7 @@ class Sessions:
         # If the incarnation has changed again since, the session has ended and applies nothing.
         since = cluster_pb2.GetTopologyRequest(min_revision=opened.revision)
         topology = self._connection.call("Cluster/GetTopology", since, cluster_pb2.Topology, deadline)
-        return Session(opened.id, started, topology.incarnation), topology
+        return Session(opened.id, started, topology.incarnation, opened.lease_ms / 1000), topology
 
     def renew(self, session: Session, deadline: float) -> bool:
         started = time.monotonic()

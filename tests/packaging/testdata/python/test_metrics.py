@@ -11,8 +11,6 @@ from opentelemetry.sdk.metrics import MeterProvider
 from opentelemetry.sdk.metrics.export import InMemoryMetricReader
 
 from keelstate import INT64, STRING, Client, Error, PreconditionFailed, aio
-from keelstate._errors import refusal
-from keelstate._lane import Lane
 from keelstate._link import Attempt, Link, Path
 from keelstate._paths import Paths
 from keelstate.testing import Node
@@ -50,17 +48,6 @@ def test_each_call_counts_once(keelstate_node: Node) -> None:
         assert calls.pop("control") >= 3 and calls == {"write": 4, "read": 2, "scan": 1}
         assert meters.read("errors") == {"write precondition_failed": 2, "read closed": 1}
         assert meters.read("call.duration", "explicit_bounds")["write"][:2] == (0.0005, 0.001)
-
-
-def test_retries_and_throttling(keelstate_node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
-    refusals = [refusal("overloaded", "", "quota"), refusal("overloaded", ""), refusal("a new reason", "")]
-    refusals[0].retry_after_ms = 300
-    meters, answer = Meters(), Lane._answer
-    monkeypatch.setattr(Lane, "_answer", lambda *a: answer(*a[:-1], refusals.pop() if refusals else a[-1]))
-    with Client(keelstate_node.endpoint, direct=True, meter_provider=meters.provider) as client:
-        client.keyspace("bank", STRING).value("v", INT64).set("k", 1)
-    assert meters.read("retries").items() >= {"write overloaded": 2, "write other": 1}.items()
-    assert 0 < meters.read("throttled")["load"] < meters.read("throttled")["quota"] == 0.3
 
 
 def test_a_detour(keelstate_node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
