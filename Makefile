@@ -297,6 +297,14 @@ bench-flink: node keelctl java-tools ## Flink jobs on Keelstate, RocksDB and For
 	@mvn --batch-mode --quiet -f flink/pom.xml --projects bench --also-make -Pclasspath -DskipTests package
 	@KEELSTATE_BINARIES=$(CURDIR)/bin java -cp flink/bench/target/classes:$$(cat flink/bench/target/classpath) io.keelstate.flink.bench.Bench $(ARGS)
 
+.PHONY: bench-clients
+bench-clients: node keelctl python-deps java-tools ## what detours and metrics cost each client (docs/benchmarks.md)
+	@[ -d .deps/otel ] || /usr/bin/python3 -m pip install --quiet --target .deps/otel opentelemetry-sdk==1.46.2
+	@mvn --batch-mode --quiet -f clients/java test-compile -Dmdep.outputFile=target/classpath \
+	  org.apache.maven.plugins:maven-dependency-plugin:3.8.1:build-classpath
+	@$(GO) build -o .bench/ksbench ./bench/ksbench
+	@PYTHONPATH=.deps/otel .bench/ksbench clients $(ARGS)
+
 flink-demo: deps ## a Flink job on three nodes, a killed leader, a killed TaskManager, a rescale, the right answer
 	@scripts/flink-demo.sh
 
