@@ -14,7 +14,7 @@ import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 
-/** The fields and the order of requests, as raftfsm/DESIGN.md asks for them. */
+/** Requests that only this client makes, and what the protocol suite cannot see. */
 class ProtocolTest {
     private static final int LOW = KeyGroups.int32KeyPerGroup(128)[0];
     private static final int HIGH = KeyGroups.int32KeyPerGroup(128)[127];
@@ -41,28 +41,6 @@ class ProtocolTest {
         assertEquals(List.of(shard, number, previous, floor),
                 List.of(request.getShard(), request.getSequence(), request.getPrevious(), request.getFloor()));
         return request;
-    }
-
-    @Test
-    void aWriteNamesItsOpenPredecessorAndIsSentAgainInOrder() throws InterruptedException {
-        List<CompletableFuture<Void>> writes = List.of(list.add(LOW, 0), list.add(HIGH, 0), list.add(LOW, 0), list.add(LOW, 0));
-        WriteRequest first = expect(1, 1, 0, 1);
-        WriteRequest other = expect(2, 2, 0, 2);
-        WriteRequest second = expect(1, 3, 1, 1);
-        WriteRequest third = expect(1, 4, 3, 1);
-        assertEquals(ScriptedNode.DECLARED_AT, first.getMetadataRevision());
-        node.accept(other, 7);
-        node.refuse(third, "session_order");
-        node.refuse(first, "overloaded");
-        node.refuse(second, "session_order");
-
-        WriteRequest probe = expect(1, 1, 0, 1);
-        assertEquals(7, probe.getBarrierSeen());
-        node.accept(probe, 7);
-        second = expect(1, 3, 0, 3);
-        node.accept(expect(1, 4, 3, 3), 7);
-        node.accept(second, 7);
-        Support.all(writes).join();
     }
 
     private static Token at(long shard, long sequence) {
@@ -118,21 +96,6 @@ class ProtocolTest {
             Support.await("read " + i, () -> node.unansweredReads() >= sent || page.isDone());
         }
         assertEquals(5, node.unansweredReads());
-    }
-
-    @Test
-    void afterAMergeWritesInDoubtGoOneByOne() throws InterruptedException {
-        List<CompletableFuture<Void>> writes = List.of(list.add(HIGH, 0), list.add(LOW, 0), list.add(HIGH, 0));
-        expect(2, 1, 0, 1);
-        expect(1, 2, 0, 2);
-        expect(2, 3, 1, 1);
-        node.merge();
-        for (long number = 1; number <= 3; number++) {
-            WriteRequest request = expect(1, number, 0, number);
-            assertEquals(2, request.getEpoch());
-            node.accept(request, 0);
-        }
-        Support.all(writes).join();
     }
 
     @Test

@@ -10,7 +10,6 @@ import java.io.IOException;
 import java.net.InetSocketAddress;
 import java.util.List;
 import java.util.concurrent.BlockingQueue;
-import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.function.Function;
 import keelstate.v1.ClusterGrpc;
@@ -35,14 +34,11 @@ import keelstate.v1.StateOuterClass.WriteResults;
 
 /** A node whose writes and reads the test answers, for sequences that a real one shows only by chance. */
 final class ScriptedNode implements ClusterGrpc.AsyncService, StateGrpc.AsyncService, AutoCloseable {
-    static final long DECLARED_AT = 40;
-
     volatile boolean knowsBranches;
 
     private final Server server;
     private final BlockingQueue<WriteRequest> requests = new LinkedBlockingQueue<>();
     private final BlockingQueue<ReadRequest> reads = new LinkedBlockingQueue<>();
-    private final CompletableFuture<StreamObserver<Topology>> watch = new CompletableFuture<>();
     private volatile StreamObserver<WriteResults> results;
     private volatile StreamObserver<ReadResults> readResults;
     private volatile Topology topology;
@@ -58,17 +54,8 @@ final class ScriptedNode implements ClusterGrpc.AsyncService, StateGrpc.AsyncSer
         return "127.0.0.1:" + server.getPort();
     }
 
-    void merge() {
-        topology = topology(2, 1);
-        watch.join().onNext(topology);
-    }
-
     WriteRequest take() throws InterruptedException {
         return requests.take();
-    }
-
-    void accept(WriteRequest request, long barrier) {
-        answer(WriteResult.newBuilder().setTag(request.getTag()).setToken(Common.Token.newBuilder().setBarrier(barrier)));
     }
 
     void accept(WriteRequest request, Common.Token token) {
@@ -99,7 +86,7 @@ final class ScriptedNode implements ClusterGrpc.AsyncService, StateGrpc.AsyncSer
 
     @Override
     public void watchTopology(GetTopologyRequest request, StreamObserver<Topology> out) {
-        watch.complete(out);
+        out.onNext(topology);
     }
 
     @Override
@@ -113,7 +100,7 @@ final class ScriptedNode implements ClusterGrpc.AsyncService, StateGrpc.AsyncSer
             out.onError(StatusProto.toStatusException(com.google.rpc.Status.newBuilder().setCode(Status.Code.INVALID_ARGUMENT.value())
                     .addDetails(Any.pack(refusal("invalid_argument").setField("declaration.kind").build())).build()));
         } else {
-            reply(out, DeclareStateResponse.newBuilder().setDeclaration(request.getDeclaration()).setRevision(DECLARED_AT).build());
+            reply(out, DeclareStateResponse.newBuilder().setDeclaration(request.getDeclaration()).build());
         }
     }
 

@@ -28,12 +28,9 @@ final class Lane {
     private static final int WINDOW = 512;
     private static final int WINDOW_BYTES = 16 << 20;
     private static final int MAX_INTERNAL_ERRORS = 3;
-    private static final Set<String> FINAL = Set.of("precondition_failed", "invalid_argument", "too_large", "undeclared_state",
-            "wrong_kind", "out_of_range", "conflict", "not_found", "unsupported", "rolled_back", "session_forgotten_number",
-            "permission_denied");
-    /** These are given without a look at the session's record, so an earlier attempt may have been applied. */
-    private static final Set<String> UNRECORDED = Set.of("permission_denied", "undeclared_state", "rolled_back",
-            "quota_exceeded");
+    /** These hold for all attempts: the session records them, or each attempt would get them. */
+    private static final Set<String> CONCLUSIVE = Set.of("precondition_failed", "invalid_argument", "too_large",
+            "wrong_kind", "out_of_range", "conflict", "not_found", "unsupported", "session_forgotten_number");
 
     final Shard shard;
     final Throttling throttling;
@@ -231,9 +228,9 @@ final class Lane {
         } else if (failure.is("wrong_range") && failure.field().equals("atomic")) {
             pacer.answered(from);
             session.resolve(part, Part.DIVIDED);
-        } else if (FINAL.contains(failure.reason()) || throttling.ends(part, failure)) {
+        } else if (isFinal(part, failure)) {
             pacer.answered(from);
-            boolean doubt = part.maybe && !replayed && UNRECORDED.contains(failure.reason());
+            boolean doubt = part.maybe && !replayed && !CONCLUSIVE.contains(failure.reason());
             Failure result = doubt ? failure.with(Outcome.UNKNOWN) : failure;
             session.resolve(part, result);
             if (failure.is("rolled_back")) {
@@ -244,6 +241,15 @@ final class Lane {
         } else {
             retry(part, from, failure);
         }
+    }
+
+    /** Going by the failure's detail covers the reasons of later releases too. */
+    private boolean isFinal(Part part, Failure failure) {
+        if (failure.is("quota_exceeded")) {
+            return throttling.ends(part, failure);
+        }
+        boolean refused = !failure.retryable() && failure.outcome() == Outcome.NOT_APPLIED;
+        return refused && !failure.turnedAway() && !failure.is("closed") || CONCLUSIVE.contains(failure.reason());
     }
 
     private void retry(Part part, Route from, Failure failure) {

@@ -54,6 +54,7 @@ final class WriteCall {
         }
         List<Part> parts = new ArrayList<>();
         Map<Long, Part> filling = new HashMap<>();
+        int ordinal = 0;
         for (Op op : ops) {
             long shard = map.ofHash(op.hash()).id();
             Part part = filling.get(shard);
@@ -62,7 +63,7 @@ final class WriteCall {
                 parts.add(part);
                 filling.put(shard, part);
             }
-            part.add(op.at(part.ops.size()), map);
+            part.add(op.at(ordinal++), map);
         }
         return parts;
     }
