@@ -71,6 +71,7 @@ type member struct {
 	searching bool
 	searched  time.Time // when the last search ended
 	switched  time.Time
+	checked   bool   // some search has had a clear result
 	trouble   string // why the detours of the last search failed
 }
 
@@ -138,7 +139,7 @@ func (f *Finder) Unsettled(node string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	m := f.members[node]
-	return m != nil && (m.searched.IsZero() || time.Since(m.switched) < searchPause)
+	return m != nil && (!m.checked || time.Since(m.switched) < searchPause)
 }
 
 // Trouble says why no detour works to the nodes whose addresses occur in a text.
@@ -197,6 +198,7 @@ func (f *Finder) start(m *member, from string) {
 		to := s.run()
 		f.mu.Lock()
 		m.searching, m.searched, m.trouble = false, time.Now(), strings.Join(s.failures, "; ")
+		m.checked = m.checked || !s.hurried
 		changed := to != from && f.members[m.id] == m
 		if changed {
 			f.setPathLocked(m, to)

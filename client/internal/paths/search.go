@@ -32,6 +32,8 @@ type search struct {
 
 	direct   error    // why the direct path fails
 	failures []string // of the detours, if none works
+	// hurried says that a detour may have been missed only because it, or every endpoint, was slow.
+	hurried bool
 }
 
 // run returns the path to use. If none works, that is the present one.
@@ -64,10 +66,10 @@ func (s *search) run() string {
 	}
 	switch {
 	case s.direct == nil:
-		s.failures = nil
+		s.failures, s.hurried = nil, false
 		return s.member.address
 	case detour != "":
-		s.failures = nil
+		s.failures, s.hurried = nil, false
 		return detour
 	}
 	return s.from
@@ -113,6 +115,7 @@ func (s *search) survey(ctx context.Context) []string {
 		asking.Go(func() { nodes[i], errs[i] = s.host.Probe(ctx, endpoint) })
 	}
 	asking.Wait()
+	s.hurried = errors.Is(ctx.Err(), context.DeadlineExceeded) && !slices.Contains(errs, nil)
 	var own, used, others []string
 	for i, endpoint := range s.endpoints {
 		switch {
@@ -138,6 +141,7 @@ func (s *search) firstDetour(ctx context.Context, relays []string) string {
 		if err == nil {
 			return path
 		}
+		s.hurried = s.hurried || errors.Is(err, errSilent)
 		s.failures = append(s.failures, fmt.Sprintf("detour via %s: %v", via, err))
 		if path != s.from {
 			s.host.Drop(path)

@@ -168,8 +168,6 @@ func waitingIsLogged(t *trial) {
 }
 
 func errorNamesEveryEndpoint(t *trial) {
-	t.open() // so that a slow start of the driver is not part of the timeout
-	t.ok("close")
 	endpoints := []string{t.silent(), t.door(0).Addr().String(), t.silent()}
 	t.ok("open", strings.Join(endpoints, ","), shortTimeout.Milliseconds())
 	answer := t.ask("declare string")

@@ -105,7 +105,10 @@ func (r *report) work(command []string) {
 	for s, ok := r.next(); ok; s, ok = r.next() {
 		if d == nil {
 			var err error
-			if d, err = startDriver(command); err != nil {
+			if d, err = startDriver(command); err == nil {
+				err = warmUp(d)
+			}
+			if err != nil {
 				r.mu.Lock()
 				r.broken = err
 				r.mu.Unlock()

@@ -48,7 +48,7 @@ func TestGoClient(t *testing.T) {
 func TestMistakesAreNamed(t *testing.T) {
 	const yesMan = "while read -r line; do echo ok; done"
 	wantExit(t, 1, "0 passed, 1 failed, 1 skipped", "-run", "^S4:", "sh", "-c", yesMan)
-	wantExit(t, 1, "the driver has exited", "-run", "Q4", "sh", "-c", "read -r line; echo ok")
+	wantExit(t, 2, "the driver has exited", "-run", "Q4", "sh", "-c", "read -r line; echo ok")
 	wantExit(t, 2, `it answers "hello" to features`, "sh", "-c", "echo hello")
 	wantExit(t, 2, "no such file", filepath.Join(t.TempDir(), "missing"))
 	wantExit(t, 2, "no scenario matches", "-run", "Z9", "sh")

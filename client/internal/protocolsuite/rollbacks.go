@@ -58,9 +58,9 @@ func (t *trial) rollBackLocked() {
 }
 
 // wantReport requires that a write reports the rollback, and that only the next one applies. A write before
-// them may find just that the session has ended.
+// them may find just that the session has ended. The news may overtake a write, and leave its outcome unknown.
 func (t *trial) wantReport(before ...string) {
-	const ended, report = "error session_ended not_applied", "error rolled_back not_applied"
+	const ended, report = "error session_ended not_applied", "error rolled_back"
 	answer := t.add(low, "refused")
 	if t.want(answer, ended, report); strings.HasPrefix(answer, ended) {
 		t.want(t.add(low, "refused"), report)

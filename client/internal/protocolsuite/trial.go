@@ -73,6 +73,14 @@ func try(s scenario, d *driver) (err error) {
 	return nil
 }
 
+// warmUp lets a runtime load the client's code before any timeout counts. It judges no answer.
+func warmUp(d *driver) error {
+	return try(scenario{run: func(t *trial) {
+		t.ask("open", t.addresses[0], longTimeout.Milliseconds())
+		t.ask("declare string")
+	}}, d)
+}
+
 // story tells the end of what has happened.
 func (t *trial) story() string {
 	lines := slices.Clone(t.transcript[max(len(t.transcript)-8, 0):])

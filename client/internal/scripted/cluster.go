@@ -63,6 +63,7 @@ type Cluster struct {
 	Violations []string
 
 	declared []*keelstatepb.Declaration
+	scanned  bool
 	applied  []string            // the values of the mutations, in the order applied
 	values   map[string][][]byte // the same by key
 	changed  chan struct{}       // closed at a change of the topology

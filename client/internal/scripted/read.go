@@ -86,22 +86,28 @@ func page(list [][]byte, cursor []byte, limit uint32) (elements [][]byte, next [
 	return list[from:to], next
 }
 
-// Scan implements the State service for the list of one key. It breaks the stream after each page but the last.
+// Scan implements the State service for the list of one key. The first scan breaks after a page.
 func (n *Node) Scan(q *pb.ScanRequest, s grpc.ServerStreamingServer[pb.ScanPage]) error {
 	c := n.cluster
 	c.Lock()
-	scan, p := c.Scan, &pb.ScanPage{Token: c.tokenLocked(q.GetShard())}
-	elements, next := page(c.values[string(q.GetKey())], q.GetCursor(), 0)
+	scan, token, list, first := c.Scan, c.tokenLocked(q.GetShard()), c.values[string(q.GetKey())], !c.scanned
+	c.scanned = true
 	c.Unlock()
 	if scan != nil {
 		return scan(n.index, q, s)
 	}
-	for _, element := range elements {
-		p.Items = append(p.Items, &pb.ScanItem{Key: q.GetKey(), Entry: &pb.MapEntry{Value: element}})
+	for cursor := q.GetCursor(); ; {
+		var elements [][]byte
+		elements, cursor = page(list, cursor, 0)
+		p := &pb.ScanPage{Token: token, Cursor: cursor}
+		for _, element := range elements {
+			p.Items = append(p.Items, &pb.ScanItem{Key: q.GetKey(), Entry: &pb.MapEntry{Value: element}})
+		}
+		if err := s.Send(p); err != nil || cursor == nil {
+			return err
+		}
+		if first {
+			return ErrCut
+		}
 	}
-	p.Cursor = next
-	if err := s.Send(p); err != nil || next == nil {
-		return err
-	}
-	return ErrCut
 }
