@@ -7,9 +7,9 @@
 #   docker compose -f deploy/compose.yaml run --rm keelctl checkpoint create
 #   docker compose -f deploy/compose.yaml down            # data stays; with -v it goes
 #
-# From the machine itself: keelctl --endpoints 127.0.0.1:7401 reaches n1 only,
-# since the nodes tell clients their names here. TestCompose of cmd/node holds this
-# file to the settings that the node knows.
+# From the machine itself: keelctl --endpoints 127.0.0.1:7401 works too, since
+# any published port leads to all nodes (docs/connecting.md). TestCompose of cmd/node
+# holds this file to the settings that the node knows.
 name: keelstate
 
 x-node: &node
