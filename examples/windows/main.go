@@ -67,13 +67,17 @@ func main() {
 			}
 		}
 	}
+	advanced := time.Now()
 	read, today, offset := flights(csv.NewReader(os.Stdin)), time.Time{}, uint64(0)
 	for airport, day, minutes := read(); airport != ""; airport, day, minutes = read() {
 		if day.Before(today) {
 			log.Fatalf("flight %d is of an earlier day than the one before it; sort the input by date", offset+1)
 		} else if offset >= start && (day.After(today) || batch.Len() >= 2000) {
 			commit(day, 0)
-			must(job.AdvanceWatermark(ctx)) // only as far as the slowest worker
+			if time.Since(advanced) > 5*time.Second {
+				must(job.AdvanceWatermark(ctx)) // only as far as the slowest worker
+				advanced = time.Now()
+			}
 		}
 		if end := day.AddDate(0, 0, 1); offset >= start && owner.Owns(airport) {
 			add := delay.In(dayBefore(end)).AddOp(airport, minutes).At(day)
@@ -89,7 +93,9 @@ func main() {
 		commit(today, 1)
 	}
 	commit(today, 0)
-	must(0, errors.Join(owner.Flush(ctx), client.Close(ctx)))
+	must(0, owner.Flush(ctx))
+	must(job.AdvanceWatermark(ctx))
+	must(0, client.Close(ctx))
 }
 
 func dayBefore(end time.Time) string { return end.AddDate(0, 0, -1).Format(time.DateOnly) }

@@ -4,6 +4,7 @@ import argparse
 import csv
 import re
 import sys
+import time
 from collections.abc import Iterator
 from datetime import datetime, timedelta, timezone
 
@@ -60,7 +61,7 @@ def run(client: keelstate.Client, args: argparse.Namespace) -> None:
                           days.add_op(timer.key, f"{name},{total.get() or 0}"))
             batch.commit()
 
-    batch, start = owner.batch(), owner.offset("flights")
+    batch, start, advanced = owner.batch(), owner.offset("flights"), time.monotonic()
     today, offset = datetime.min.replace(tzinfo=timezone.utc), 0
     for airport, day, minutes in flights(args.by):
         if day < today:
@@ -69,7 +70,9 @@ def run(client: keelstate.Client, args: argparse.Namespace) -> None:
         if offset >= start and (day > today or len(batch) >= 2000):
             batch.watermark("flights", day).commit()
             close_days()
-            job.advance_watermark()  # only as far as the slowest worker
+            if time.monotonic() - advanced > 5:
+                job.advance_watermark()  # only as far as the slowest worker
+                advanced = time.monotonic()
             batch = owner.batch()
         if offset >= start and owner.owns(airport):
             add = delay.namespace(str(day.date())).at(day).add_op(airport, minutes)
@@ -83,6 +86,7 @@ def run(client: keelstate.Client, args: argparse.Namespace) -> None:
     batch.watermark("flights", today).commit()
     close_days(DAY if args.final else timedelta())
     owner.flush()
+    job.advance_watermark()
 
 
 def main() -> None:

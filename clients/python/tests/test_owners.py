@@ -271,6 +271,7 @@ class Owners(JobTest):
         for worker in "01":
             done = run(lines, "--worker", worker, "--workers", "2", "--final")
             self.assertEqual((done.returncode, done.stderr), (0, ""))
+        self.assertEqual(str(self.space.watermark().date()), "2001-01-03")
         days = self.space.list("days", STRING)
         self.assertEqual([days.get(key) for key in KEYS[:8]], [[f"2001-01-0{n},3" for n in (1, 2, 3)]] * 8)
 
