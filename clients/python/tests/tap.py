@@ -18,6 +18,9 @@ def refusal(reason, **fields):
     return common_pb2.ErrorDetail(reason=reason, outcome=common_pb2.OUTCOME_NOT_APPLIED, **fields)
 
 
+UNAVAILABLE = refusal("unavailable", retryable=True)
+
+
 def break_scans_after_a_page(items):
     """Return a context in which the stream of each scan fails after so many items."""
     stream = Attempt.stream

@@ -10,7 +10,7 @@ from keelstate import (
     INT64, STRING, Fenced, InvalidArgument, PartlyApplied, PositionMismatch, PreconditionFailed)
 from keelstate._positions import Entry, encode_entries, parse_entries
 from support import ROOT, ClusterTest, NodeTest, golden
-from tap import LOSE_ANSWER, PASS, Tap, refusal
+from tap import LOSE_ANSWER, PASS, UNAVAILABLE, Tap
 
 KEYS = [f"key {n}" for n in range(40)]
 SOURCE = [KEYS[n * n % 37] for n in range(200)]
@@ -186,7 +186,7 @@ class Owners(JobTest):
 
     def test_an_interrupted_commit_needs_a_reload(self):
         owner = self.job.acquire()
-        Tap(self).rule = lambda request: refusal("unavailable") if request.ownership.positions else PASS
+        Tap(self).rule = lambda request: UNAVAILABLE if request.ownership.positions else PASS
         with mock.patch("keelstate._batch.wait", side_effect=KeyboardInterrupt):
             with self.assertRaises(KeyboardInterrupt):
                 owner.batch().record("p", 0, self.counts.add_op("a", 1)).commit()
@@ -282,7 +282,7 @@ class OwnersAndShards(JobTest, NodeTest):
         self.count(owner, 50)
         owner.flush()
         self.keelctl("checkpoint", "create")
-        tap.rule = lambda request: LOSE_ANSWER if request.ownership.step < 6 else refusal("unavailable")
+        tap.rule = lambda request: LOSE_ANSWER if request.ownership.step < 6 else UNAVAILABLE
         started = self.count(owner, 200)
         self.keelctl("shard", "split", 1)
         tap.heal(lambda request: PASS)
