@@ -22,6 +22,7 @@ from ._outage import Outage
 from ._paths import PATH_FAILURES, Paths
 from ._probes import Probe, Probes
 from ._retries import Retries
+from ._steps import call_began
 from ._threads import Threads
 from ._tls import Certificates
 from ._waiting import Signal, block
@@ -73,7 +74,7 @@ class Connection:
         if held(self.routing_lock) or held(self._lock):
             raise Error("conflict", "a signal handler has interrupted a call of this client, and can only "
                         "close it; let the handler set a flag, and make this call afterwards")
-        return time.monotonic() + self.timeout
+        return call_began() + self.timeout
 
     def saw(self, revision: int = 0, barrier: int = 0) -> None:
         with self._lock:

@@ -12,6 +12,7 @@ from ._groups import watermark_of
 from ._join import JOIN_KINDS
 from ._keygroups import key_hashes
 from ._states import K, MapCore
+from ._steps import one_timeout
 from ._times import MILLISECOND, event_time_ms
 from ._watermarks import other_jobs, safe_watermark
 from .v1 import cluster_pb2, common_pb2, state_pb2
@@ -115,10 +116,12 @@ class KeyspaceCore(Generic[K]):
             raise Error("undeclared_state", "no state has a TTL in event time; declare one", self._name)
         return max(timed), states
 
+    @one_timeout
     async def _watermark(self) -> datetime | None:
         newest, _ = await self._newest_in_event_time()
         return await watermark_of(self._api, newest)
 
+    @one_timeout
     async def _advance_watermark(self, event_time: datetime) -> None:
         began, (newest, states) = self._api.connection.eras.current, await self._newest_in_event_time()
         ms = event_time_ms(event_time)
@@ -130,6 +133,7 @@ class KeyspaceCore(Generic[K]):
                     "event_time")
         await self._send_watermark(newest, ms, began)
 
+    @one_timeout
     async def _follow_job(self, job: int) -> int:
         began, (newest, states) = self._api.connection.eras.current, await self._newest_in_event_time()
         if safe := await safe_watermark(self._api, states, job):

@@ -7,11 +7,13 @@ from ._api import Api
 from ._codecs import Codec, check_codecs
 from ._errors import Error, check_texts, invalid
 from ._states import V, several
+from ._steps import one_timeout
 from .v1 import nonkeyed_pb2 as pb
 
 _MAX_PARALLELISM = 32_768
 
 
+@one_timeout
 async def open_operator_list(api: Api, name: str, elements: Codec[Any], parallelism: int | None,
                              distribution: str) -> pb.NonKeyedInfo:
     """With a parallelism, declare or redistribute the list first."""

@@ -21,6 +21,7 @@ from ._positions import Position, parse_entries
 from ._progress import Move, Place, Progress, Source, advance, not_owned
 from ._router import Pace
 from ._states import K
+from ._steps import one_timeout
 from ._survey import Partition, watermark_time
 from ._times import time_of
 from ._waiting import Signal, Turns
@@ -84,6 +85,7 @@ class JobCore(Generic[K]):
         with_host = f"{label} on {socket.gethostname()}"
         return await self._acquire(kind, groups, with_host if _is_label(with_host) else label)
 
+    @one_timeout
     async def _acquire(self, kind: type[W], key_groups: range | None, label: str) -> W:
         """Of workers that start at the same time, the one that finishes last has all that it asked for."""
         if not _is_label(label):
@@ -216,6 +218,7 @@ class OwnerCore(Generic[K]):
             self._stored(Progress(self.key_groups, places), step)
             self._announced.clear()
 
+    @one_timeout
     async def _reload(self) -> None:
         async with self._turns.take(self._api.connection.deadline(), "an earlier batch of the owner"):
             with self._lock:

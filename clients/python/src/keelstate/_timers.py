@@ -17,6 +17,7 @@ from ._errors import PreconditionFailed, invalid
 from ._groups import POLL_MS, GroupAnswer, ask_groups, by_shard, checked_groups
 from ._operations import Mutations
 from ._states import K, StateCore, columns, namespace_of
+from ._steps import one_timeout
 from ._tasks import Tasks
 from ._times import LAST_MS, MILLISECOND, since_1970, time_of, timer_ms
 from ._wire import VARINT
@@ -104,6 +105,7 @@ class TimersCore(Generic[K]):
 
         return self._state._scan(decode, key_groups, True, limit)
 
+    @one_timeout
     async def _due_by(self, watermark: datetime | None, key_groups: range | None,
                       limit: int) -> list[Timer[K]]:
         ms = -1 if watermark is None else since_1970(watermark, "watermark") // MILLISECOND

@@ -7,11 +7,13 @@ from ._errors import InvalidArgument
 from ._groups import ask_each, checked_groups
 from ._positions import Position
 from ._progress import Place, Progress
+from ._steps import one_timeout
 from ._survey import Survey
 from .v1 import common_pb2
 from .v1 import state_pb2 as pb
 
 
+@one_timeout
 async def stored_survey(api: Api, job: int, key_groups: range | None = None) -> Survey:
     """Read the positions of key groups, also of those that were never acquired."""
     groups = await checked_groups(api, key_groups)
