@@ -49,7 +49,8 @@ func withoutBudget(o *callOptions) { o.free = true }
 // error of a generated gRPC client, and Call gives it the form of this package.
 // An attempt that exceeds the client's attempt timeout, or that of the options,
 // is given up. While no node answers Call tries again until the context ends.
-func (c *Client) Call(ctx context.Context, f func(context.Context, grpc.ClientConnInterface) error, opts ...CallOption) (err error) {
+func (c *Client) Call(ctx context.Context, f func(context.Context, grpc.ClientConnInterface) error,
+	opts ...CallOption) (err error) {
 	defer c.ended(ctx, observe.Control, c.metrics.Now(), &err)
 	o := callOptions{attempt: c.opts.attemptTimeout}
 	for _, opt := range opts {

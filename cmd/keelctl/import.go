@@ -71,7 +71,8 @@ A job's positions are written last; start its workers once the import has succee
 	f.BoolVar(&o.importer.DryRun, "dry-run", false, "check the records and write nothing; declarations and accumulators are not checked")
 	f.BoolVar(&o.importer.Append, "append", false, "add an export to list, reducing and aggregating states that have data")
 	f.StringVar(&o.eventTime, "event-time", "", "time of the records under a TTL in event time, as RFC 3339 or milliseconds (default: now)")
-	f.StringSliceVar(&o.columns.Key, "key-column", nil, "column or field of the key, such as id or data.id; several make a tuple (default key)")
+	f.StringSliceVar(&o.columns.Key, "key-column", nil,
+		"column or field of the key, such as id or data.id; several make a tuple (default key)")
 	f.StringSliceVar(&o.columns.UserKey, "user-key-column", nil, "the same for the user key of a map (default userKey)")
 	f.StringSliceVar(&o.columns.Value, "value-column", nil, "column or field of the value; several make a JSON object; . is a whole JSON line (default value)")
 	f.StringVar(&o.columns.Namespace, "namespace-column", "", "column or field of the namespace (default namespace, if present)")

@@ -96,7 +96,8 @@ func (r *Reader) findHeader(columns []string) error {
 			}
 			if len(missing) < fewest {
 				fewest = len(missing)
-				closest = whole.refuse(fmt.Sprintf("the header lacks the column %q (needed: %s)", missing[0], strings.Join(columns, ", ")))
+				closest = whole.refuse(fmt.Sprintf("the header lacks the column %q (needed: %s)",
+					missing[0], strings.Join(columns, ", ")))
 			}
 		}
 	}
