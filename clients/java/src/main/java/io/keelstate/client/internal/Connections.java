@@ -26,6 +26,8 @@ final class Connections {
     private static final long REDIAL_MILLIS = 100;
     /** How long a channel that is no longer wanted outlasts its calls. A search may be about to choose it. */
     private static final long LINGER_MILLIS = 1000;
+    /** How long a handshake may take. gRPC would wait forever, and a JVM that starts on a busy host needs seconds. */
+    private static final long CONNECT_MILLIS = 20_000;
 
     private final Loop loop;
     @Nullable
@@ -201,10 +203,12 @@ final class Connections {
                     : connection.peer.distrust(certificates.trust());
             if (connection.channel.getState(false) != ConnectivityState.CONNECTING) {
                 connection.settledAt = now;
+            } else if (way.isDetour()) {
+                connection.usedAt = now; // the next search can use a handshake that was too slow for the last one
             }
             if (distrust != null) {
                 drop(way, distrust); // not as "unauthenticated", which would say that its writes were not applied
-            } else if (now - connection.settledAt > 2 * Limits.ATTEMPT_MILLIS) { // gRPC awaits a greeting forever
+            } else if (now - connection.settledAt > CONNECT_MILLIS) {
                 drop(way, "no answer");
             } else if (connection.calls == 0 && now - connection.usedAt >= LINGER_MILLIS && !wanted.contains(way)) {
                 drop(way, "no longer in use");
