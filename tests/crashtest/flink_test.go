@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net/http"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -37,6 +39,7 @@ func TestFlinkJarHasOnlyItsOwnPackages(t *testing.T) {
 }
 
 // Real Flink processes, with the shaded jar in lib/, reach the cluster over TLS with the write role alone.
+// They have one forwarded port, and nothing listens at the addresses that the nodes advertise.
 func TestFlinkCountsOnceThroughKillsAndSplits(t *testing.T) {
 	const parallelism = 3 // more than one TaskManager has slots, so that both run tasks
 	c, certs, r := placeNodes(t, "node", "rocks"), t.TempDir(), seeded(t)
@@ -51,10 +54,15 @@ func TestFlinkCountsOnceThroughKillsAndSplits(t *testing.T) {
 	}
 	for i, n := range c.n {
 		n.Flags = []string{"--certs-dir", filepath.Join(certs, n.ID)}
+		_, err := n.Hide()
+		noError(t, err)
 		c.start(i)
 	}
 	t.Setenv("KEELSTATE_CERTS_DIR", filepath.Join(certs, "root"))
 	c.found(2)
+	port, err := procs.Forward("127.0.0.1:0", c.endpoints...)
+	noError(t, err)
+	t.Cleanup(port.Close)
 
 	disk := t.TempDir()
 	hasCopies := func(want bool) func() error {
@@ -66,7 +74,7 @@ func TestFlinkCountsOnceThroughKillsAndSplits(t *testing.T) {
 			return nil
 		}
 	}
-	f := startFlink(t, "state.backend.keelstate.endpoints: "+strings.Join(c.endpoints, ","),
+	f := startFlink(t, "state.backend.keelstate.endpoints: "+port.Addr,
 		"state.backend.keelstate.cache-size: 8kb", "state.backend.keelstate.disk.directories: "+disk,
 		"state.backend.keelstate.tls-dir: "+filepath.Join(certs, "job"))
 	taskManagers := []*procs.Process{f.start("taskmanager"), f.start("taskmanager")}
@@ -74,6 +82,7 @@ func TestFlinkCountsOnceThroughKillsAndSplits(t *testing.T) {
 	feed := f.feedFlights("output")
 	feed.goesOn("before the faults")
 	f.await("the tasks have disk tiers", hasCopies(true))
+	f.await("the log and the metrics show the detours", func() error { return f.showsDetours(job) })
 
 	for i := range taskManagers {
 		shard := i + 1
@@ -129,6 +138,28 @@ func TestFlinkCountsOnceThroughKillsAndSplits(t *testing.T) {
 	})
 	c.healthy()
 	c.agree()
+}
+
+func (f *flink) showsDetours(job string) error {
+	logs, err := filepath.Glob(filepath.Join(f.home, "taskmanager*.log"))
+	noError(f.t, err)
+	if !slices.ContainsFunc(logs, func(path string) bool {
+		log, err := os.ReadFile(path)
+		return err == nil && strings.Contains(string(log), "Taking a detour")
+	}) {
+		return errors.New("no TaskManager has logged one")
+	}
+	var graph struct{ Vertices []struct{ ID string } }
+	err = f.call(http.MethodGet, job, &graph)
+	for _, vertex := range graph.Vertices {
+		var metrics json.RawMessage
+		err = errors.Join(err, f.call(http.MethodGet, job+"/vertices/"+vertex.ID+"/metrics", &metrics))
+		if strings.Contains(string(metrics), "keelstate_client_detours") &&
+			strings.Contains(string(metrics), "operation.write.keelstate_client_calls") {
+			return nil
+		}
+	}
+	return errors.Join(err, errors.New("no task has the client's metrics"))
 }
 
 func released(checkpoints []int, marks map[int]int) error {
