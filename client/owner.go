@@ -299,6 +299,7 @@ func (o *Owner) load(ctx context.Context, step uint64) error {
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	loaded.scopes.Keep(o.scopes)
 	o.storedLocked(loaded, step)
 	return nil
 }

@@ -124,7 +124,7 @@ func (o *Owner) DeclarePartitions(ctx context.Context, partitions map[string]Key
 // and declarations. Their records would apply again, so forget only what the source no longer gives
 // to any worker. Unknown names are ignored. After an error, call Reload and repeat it.
 func (o *Owner) ForgetPartitions(ctx context.Context, partitions ...string) error {
-	return o.edit(ctx, partitionEdit{names: partitions,
+	return o.edit(ctx, partitionEdit{names: partitions, forgotten: partitions,
 		change: func(string, owner.Partition, uint32) owner.Partition { return owner.Partition{} }})
 }
 
@@ -145,7 +145,8 @@ func (o *Owner) ResetPartition(ctx context.Context, partition string, offset uin
 type partitionEdit struct {
 	names []string
 	// scopes are those that it declares.
-	scopes map[string]owner.Scope
+	scopes    map[string]owner.Scope
+	forgotten []string
 	// change is called under the owner's lock. A zero result removes the partition.
 	change func(name string, old owner.Partition, group uint32) owner.Partition
 }
@@ -216,6 +217,10 @@ func (o *Owner) editedLocked(e partitionEdit) (progress, error) {
 		after.places = append(after.places, groupPlace{o.step, shared.of(edited)})
 	}
 	after.scopes = shared.scopes()
+	for name, scope := range e.scopes {
+		after.scopes.Add(owner.Partitions{name: {Scope: scope}})
+	}
+	after.scopes.Keep(o.scopes, e.forgotten...)
 	for _, name := range e.names {
 		delete(after.read, name)
 		if e.scopes == nil || !o.scopes.Of(name).Declared() {

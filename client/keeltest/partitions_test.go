@@ -160,3 +160,28 @@ func TestStateExpiresByTheSlowestWorker(t *testing.T) {
 	refused(t, errOf(o.Batch().Watermark("a", day(1<<30)).Commit(ctx)), keel.ErrInvalid, "9999")
 	refused(t, errOf(o.Watermark()), keel.ErrPosition)
 }
+
+func TestPartitionOfOtherKeyGroupsTakesNoRecord(t *testing.T) {
+	ctx, space := t.Context(), keeltest.New(t, keeltest.Options{}).Client().Keyspace("k", keel.String.Type())
+	succeed := func(errs ...error) {
+		t.Helper()
+		if err := errors.Join(errs...); err != nil {
+			t.Fatal(err)
+		}
+	}
+	total, err := keel.DeclareReducing(ctx, space, "total", "sum", keel.Int64)
+	job, jobErr := keel.DeclareJob(ctx, space, "job")
+	succeed(err, jobErr)
+	o, err := job.AcquireShare(ctx, 0, 2)
+	succeed(err)
+	record := func() error {
+		_, err := o.Batch().Record("east", 3, total.AddOp("b", 1)).Commit(ctx) // key group 22
+		return err
+	}
+	succeed(o.DeclarePartitions(ctx, map[string]keel.KeyGroups{"east": {Lo: 64, Hi: 128}}),
+		o.DeclarePartitions(ctx, map[string]keel.KeyGroups{"west": {Hi: 64}}), o.Reload(ctx))
+	if err := record(); !errors.Is(err, keel.ErrInvalid) {
+		t.Errorf("a record outside the declared key groups: %v", err)
+	}
+	succeed(o.Reload(ctx), o.ForgetPartitions(ctx, "east"), record())
+}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -61,7 +62,12 @@ on are applied even if they have been before, and earlier ones never are.`,
 		return o.ResetPartition(ctx, names[0], offset)
 	})
 	c.Flags().Uint64Var(&offset, "offset", 0, "the offset of the next record to apply")
-	c.MarkFlagsOneRequired("offset")
+	c.PreRunE = func(*cobra.Command, []string) error {
+		if !c.Flags().Changed("offset") {
+			return usage(errors.New("--offset: give the offset of the next record to apply, such as 0"))
+		}
+		return nil
+	}
 	return c
 }
 

@@ -143,3 +143,17 @@ class PartitionsAndRollbacks(NodeTest):
         with mock.patch("keelstate._keyspace.safe_watermark", overtaken), self.fails("rolled_back"):
             job.advance_watermark()
         self.assertEqual((job.advance_watermark(), window.get("k")), (day(1), True))
+
+
+class OthersPartitions(ClusterTest):
+    def test_a_partition_of_other_key_groups_takes_no_record(self):
+        owner, total = self.space.job("j").acquire_share(0, 2), self.space.reducing("s", "sum", INT64)
+        owner.declare_partitions({"east": range(64, 128)})
+        owner.declare_partitions({"west": range(64)})
+        owner.reload()
+        with self.fails("invalid_argument", "was declared for"):
+            owner.batch().record("east", 3, total.add_op("b", 1)).commit()
+        owner.reload()
+        owner.forget_partitions("east")
+        owner.batch().record("east", 3, total.add_op("b", 1)).commit()
+        self.assertEqual(total.get("b"), 1)

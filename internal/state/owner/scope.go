@@ -43,6 +43,16 @@ func (s *Scopes) Add(ps Partitions) {
 	}
 }
 
+// Keep adds the scopes of other for partitions that have none, except the dropped ones. An owner's positions
+// do not store a scope that lies outside its key groups.
+func (s *Scopes) Keep(other Scopes, dropped ...string) {
+	for name, scope := range other.byName {
+		if !s.Of(name).Declared() && !slices.Contains(dropped, name) {
+			s.Add(Partitions{name: {Scope: scope}})
+		}
+	}
+}
+
 // Of returns the scope of a partition.
 func (s *Scopes) Of(partition string) Scope { return s.byName[partition] }
 

@@ -215,7 +215,9 @@ class OwnerCore(Generic[K]):
         shared = {o.position: Position(o.position) for o in stored}
         places = {o.key_group: Place(o.step, shared[o.position]) for o in stored}
         with self._lock:
-            self._stored(Progress(self.key_groups, places), step)
+            loaded = Progress(self.key_groups, places)
+            loaded.scopes.keep(self._progress.scopes.by_name)
+            self._stored(loaded, step)
             self._announced.clear()
 
     @one_timeout

@@ -27,11 +27,11 @@ async def declare_partitions(owner: OwnerCore[Any], partitions: Mapping[str, ran
     def change(name: str, entry: Entry, group: int) -> Entry:
         return entry._replace(scope=scopes[name]) if entry != NOTHING or group in scopes[name] else entry
 
-    await _edit(owner, scopes, change, declares=True)
+    await _edit(owner, scopes, change, declares=scopes)
 
 
 async def forget_partitions(owner: OwnerCore[Any], partitions: Collection[str]) -> None:
-    await _edit(owner, partitions, lambda name, entry, group: NOTHING)
+    await _edit(owner, partitions, lambda name, entry, group: NOTHING, forgets=True)
 
 
 async def reset_partition(owner: OwnerCore[Any], partition: str, offset: int) -> None:
@@ -45,7 +45,7 @@ async def reset_partition(owner: OwnerCore[Any], partition: str, offset: int) ->
 
 
 async def _edit(owner: OwnerCore[Any], names: Collection[str], change: _Change,
-                declares: bool = False) -> None:
+                declares: Mapping[str, range] | None = None, forgets: bool = False) -> None:
     """Flush with a change. This keeps the turn, so no batch is planned on what may not be stored."""
     for name in names:
         check_partition(name)
@@ -58,6 +58,9 @@ async def _edit(owner: OwnerCore[Any], names: Collection[str], change: _Change,
             owner._check_usable()
             step, before = owner._step + 1, owner._progress
             edited = _edited(before, names, change, step)
+            kept = {name: scope for name, scope in before.scopes.by_name.items()
+                    if not (forgets and name in names)}
+            edited.scopes.keep({**kept, **(declares or {})})
             for name in before.scopes.by_name.keys() & names if declares else ():
                 if (start := before.offset(name)) < (end := edited.offset(name)):
                     raise invalid(f"they leave out key groups that lack the offsets {start} to {end - 1} of "

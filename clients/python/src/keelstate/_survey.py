@@ -1,7 +1,7 @@
 """What the positions of several key groups say together. internal/state/owner has the same rules in Go."""
 
 import bisect
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from datetime import datetime
 
@@ -38,6 +38,11 @@ class Scopes:
                 if new := entry.scope:
                     old = self.by_name.get(name, new)
                     self.by_name[name] = range(min(old.start, new.start), max(old.stop, new.stop))
+        self.keep({})
+
+    def keep(self, others: Mapping[str, range]) -> None:
+        """Add those of partitions that have none. An owner stores none that is outside its key groups."""
+        self.by_name = {**others, **self.by_name}
         bounds = {bound for scope in self.by_name.values() for bound in (scope.start, scope.stop)}
         self._bounds = sorted(bounds - {0, MAX_GROUPS})
         self.divided = bool(self._bounds)
