@@ -98,6 +98,9 @@ func (r *Reader) findHeader(columns []string) error {
 				fewest = len(missing)
 				closest = whole.refuse(fmt.Sprintf("the header lacks the column %q (needed: %s)",
 					missing[0], strings.Join(columns, ", ")))
+				if len(lines) > 1 {
+					closest.Reason += "; in a name, write a space for a line break"
+				}
 			}
 		}
 	}

@@ -67,7 +67,7 @@ func (r *jsonReader) member(column string) (string, error) {
 	text, err := r.fields.find(column)
 	if err == nil && text == "" {
 		err = errors.New("the field is missing; add it, or name your fields with --key-column and " +
-			"--value-column; a nested one is named like data.id")
+			"--value-column; a nested one is named like data.id or items.0.sku")
 	}
 	return text, err
 }

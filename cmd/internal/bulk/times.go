@@ -25,27 +25,33 @@ type Times struct {
 	Zone *time.Location
 }
 
-// secondsDoubt says why a number of milliseconds was probably meant as seconds, or is empty.
-func secondsDoubt(ms int64) string {
-	if ms < 1e8 || ms >= 1e11 { // as seconds, 1973 to 5138
+// unitDoubt says why a number was probably not meant as milliseconds, or is empty.
+func unitDoubt(ms int64) string {
+	const early, late = 1e11, 1e13 // 1973 and 2286
+	if ms == 0 || ms >= early && ms < late {
 		return ""
 	}
-	return fmt.Sprintf("%d is read as milliseconds, which is %s; as seconds it would be %s", ms,
-		time.UnixMilli(ms).UTC().Format(time.RFC3339), time.Unix(ms, 0).UTC().Format(time.RFC3339))
+	doubt := fmt.Sprintf("%d is read as milliseconds, which is %s", ms, time.UnixMilli(ms).UTC().Format(time.RFC3339))
+	if ms >= early/1000 && ms < early {
+		return doubt + "; as seconds it would be " + time.Unix(ms, 0).UTC().Format(time.RFC3339)
+	}
+	return doubt + "; write dates like 2026-01-31"
 }
 
 // datePattern matches RFC 3339 and what databases make of it. Its groups are the day, the time and the zone.
 var datePattern = regexp.MustCompile(
 	`^(\d{4}-\d\d-\d\d)(?:[T ](\d\d?:\d\d(?::\d\d(?:[.,]\d+)?)?) ?(Z|UTC|[+-]\d\d(?::?\d\d)?)?)?$`)
 
-// read returns a column as milliseconds since 1970. doubt is set if it looks like seconds.
+// read returns a column as milliseconds since 1970. doubt is set if that is an unlikely time.
 func (t Times) read(r row, column string) (ms int64, doubt string, err error) {
 	if date := datePattern.FindStringSubmatch(strings.ToUpper(r.plainText(column))); date != nil {
 		ms, err = t.ofDate(date[1], date[2], date[3])
 	} else if ms, err = t.ofNumber(r, column); err != nil {
 		err = fmt.Errorf("%w; write a time like 2026-01-31T12:00:00Z, or a number in the unit of --time-unit", err)
+	} else if t.Unit == 0 && t.Zone != nil {
+		err = fmt.Errorf("%d is no date, which --time-zone is for; write it like 2026-01-31, or give --time-unit", ms)
 	} else if t.Unit == 0 {
-		doubt = secondsDoubt(ms)
+		doubt = unitDoubt(ms)
 	}
 	if err == nil && (ms < 0 || ms > ttl.MaxEventTimeMs) {
 		err = errors.New("give a timer's time from 1970 to the year 9999; a number is in milliseconds unless " +

@@ -36,6 +36,7 @@ func TestTimesOfTimers(t *testing.T) {
 		{"2026-01-31 13:00", local, noon}, {"2026-01-31", Times{Zone: time.UTC}, "=1769817600000 "},
 		{"2026-01-31 13:00", none, "--time-zone"}, {"2026-03-29 02:30", local, "skip or repeat"},
 		{"2026-10-25 02:30", local, "skip or repeat"}, {"2026-31-01T00:00:00Z", none, "no such time"},
+		{"20260131", local, "is no date"}, {"46053", none, "which is 1970"}, {"20260131130000", none, "which is 2612"},
 		{"01/02/2026", none, "like 2026-01-31T12:00:00Z"}, {"1969-12-31T23:59:59Z", none, "from 1970"},
 	} {
 		var doubt string
