@@ -18,6 +18,18 @@ func connectionScenarios() []scenario {
 		{"O2", "a client that waits says so", "logs", waitingIsLogged},
 		{"O1", "the error names every endpoint", "", errorNamesEveryEndpoint},
 		{"O3", "calls, retries, errors, throttling and detours are counted", "metrics", metricsCount},
+		{"Q5", "an attempt outlasts a node's search for the leader", "", func(t *trial) {
+			t.open()
+			t.SetScript(func(_ int, q *pb.WriteRequest) deed {
+				late, release := answerLate()
+				if !q.GetRoute() {
+					return scripted.Normal
+				}
+				time.AfterFunc(3*time.Second, release)
+				return late
+			})
+			t.ok("add", low, "a")
+		}},
 		{"Q5", "a silent first endpoint is passed over", "", func(t *trial) {
 			t.ok("open", t.silent()+","+t.addresses[1], longTimeout.Milliseconds())
 			t.ok("declare string")

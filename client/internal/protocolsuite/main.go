@@ -71,7 +71,10 @@ func run(args []string, out io.Writer) (exit int) {
 		return 2
 	}
 	fmt.Fprintf(out, "%d passed, %d failed, %d skipped\n", r.passed, r.failed, r.skipped)
-	return min(r.failed, 1)
+	if r.failed > 0 || r.passed == 0 {
+		return 1
+	}
+	return 0
 }
 
 // report hands out the scenarios and prints their results.

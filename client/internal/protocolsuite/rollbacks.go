@@ -24,6 +24,13 @@ func rollbackScenarios() []scenario {
 			})
 			t.wantReport()
 		}),
+		bothWays("I1", "a read after a rollback does not hide it", func(t *trial) {
+			t.open()
+			t.wantList(low)
+			t.Change(false, t.rollBackLocked)
+			t.wantList(low)
+			t.wantReport()
+		}),
 		bothWays("I2 I3", "a client that has seen no state is told nothing", func(t *trial) {
 			t.open()
 			t.Change(false, t.rollBackLocked)

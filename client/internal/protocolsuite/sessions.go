@@ -92,12 +92,12 @@ func sessionIsRenewedAndClosed(t *trial) {
 	t.With(func() { t.LeaseMs = 1500 })
 	t.open()
 	begun := time.Now()
-	t.await("a renewal", func() (renewed bool) {
-		t.check(time.Since(begun) < 15*time.Second, "a lease of 1.5 s was granted, and is not renewed")
+	t.await("two renewals", func() (renewed bool) {
+		t.check(time.Since(begun) < 25*time.Second, "a lease of 1.5 s was granted, and is not renewed in time")
 		t.want(t.add(low, "a"), "ok")
 		<-time.After(100 * time.Millisecond)
 		session := t.arrival("a").Session
-		t.With(func() { renewed = session != 0 && t.Sessions[session].Renewed })
+		t.With(func() { renewed = session != 0 && t.Sessions[session].Renewals >= 2 })
 		return renewed
 	})
 	t.ok("close")

@@ -69,7 +69,7 @@ func try(s scenario, d *driver) (err error) {
 	}()
 	s.run(t)
 	t.ok("close")
-	t.With(func() { t.check(len(t.Violations) == 0, "requests broke the rules") })
+	t.With(func() { t.check(len(t.Violations) == 0, "a request broke a rule that holds in all scenarios:") })
 	return nil
 }
 
@@ -88,7 +88,8 @@ func (t *trial) story() string {
 		for i := max(len(t.Writes)-8, 0); i < len(t.Writes); i++ {
 			lines = append(lines, fmt.Sprintf("%s got %.300s", scripted.NodeID(t.Reached[i]), t.Writes[i]))
 		}
-		lines = append(lines, t.Violations[:min(len(t.Violations), 5)]...)
+		broken := slices.Compact(slices.Sorted(slices.Values(t.Violations)))
+		lines = append(broken[:min(len(broken), 5)], lines...)
 	})
 	return strings.TrimSpace(strings.Join(append(lines, t.logged()), "\n"))
 }

@@ -27,6 +27,8 @@ func valueScenarios() []scenario {
 			t.ok("declare int32")
 			t.want(t.add("1", "b"), "ok")
 			t.check(t.arrival("b").MetadataRevision == 70, "the write does not have revision 70")
+			t.wantList("1", "b")
+			t.With(func() { t.check(t.ReadRevision == 70, "the read does not have revision 70") })
 		}),
 		[]scenario{{"V2 V3", "the position of broadcast state is passed on", "broadcast", func(t *trial) {
 			t.open()

@@ -13,7 +13,8 @@ import (
 
 // Session is what the shards know of a session. They keep it by key group, so it follows splits and merges.
 type Session struct {
-	Ended, Renewed bool
+	Ended    bool
+	Renewals int
 
 	leaseMs      uint32
 	last, floor  [KeyGroups]uint64
@@ -44,20 +45,21 @@ func ValueOf(m *pb.Mutation) string {
 func (c *Cluster) checkLocked(q *pb.WriteRequest) {
 	switch {
 	case q.GetRoute() && q.GetShard()|q.GetEpoch()|q.GetPrevious()|q.GetFloor() != 0:
-		c.violatedLocked("a routed write has a shard, epoch, previous or floor")
+		c.violatedLocked("Q2: a routed write has a shard, epoch, previous or floor")
 	case (q.GetSession() == 0) != (q.GetSequence() == 0):
-		c.violatedLocked("a write has session %d and sequence %d", q.GetSession(), q.GetSequence())
+		c.violatedLocked("S2: a write has session %d and sequence %d", q.GetSession(), q.GetSequence())
 	case q.GetFloor() > q.GetSequence() || q.GetPrevious() >= max(q.GetSequence(), 1):
-		c.violatedLocked("sequence %d has floor %d and previous %d", q.GetSequence(), q.GetFloor(), q.GetPrevious())
+		c.violatedLocked("B2: sequence %d has floor %d and previous %d",
+			q.GetSequence(), q.GetFloor(), q.GetPrevious())
 	}
 	for i, m := range q.GetMutations() {
 		if q.GetRoute() && !bytes.Equal(m.GetKey(), q.Mutations[0].GetKey()) {
-			c.violatedLocked("a routed write has several keys")
+			c.violatedLocked("Q2: a routed write has several keys")
 		}
 		if s := c.Sessions[q.GetSession()]; s != nil {
 			at, content := placeOf(q, i), string(m.GetKey())+"="+ValueOf(m)
 			if before, used := s.sent[at]; used && before != content {
-				c.violatedLocked("sequence %d, ordinal %d was %.40q and is now %.40q",
+				c.violatedLocked("S2: sequence %d, ordinal %d was %.40q and is now %.40q",
 					at.sequence, at.ordinal, before, content)
 			}
 			s.sent[at] = content
@@ -155,7 +157,7 @@ func (n *Node) admitLocked(q *pb.WriteRequest) ([]*pb.Mutation, error) {
 	case err != nil:
 		return nil, err
 	case straddles && (s == nil || !q.GetAtomic() || outside(slices.Min(groups))):
-		n.cluster.violatedLocked("shard %d at its present epoch got the key groups %d", q.GetShard(), groups)
+		n.cluster.violatedLocked("B1: shard %d at its present epoch got the key groups %d", q.GetShard(), groups)
 		return nil, base.ErrWrongRange
 	case straddles && !s.executed[placeOf(q, 0)]:
 		return nil, &base.Error{Cause: base.ErrWrongRange, Field: base.FieldAtomic, Ordinal: -1}

@@ -59,6 +59,8 @@ type Cluster struct {
 	Reached  []int // the node that each of Writes reached
 	// Freshness is that of the latest read of broadcast state.
 	Freshness *keelstatepb.Freshness
+	// ReadRevision is the metadata revision of the latest keyed read.
+	ReadRevision uint64
 	// Violations are the rules that requests have broken, whatever the script.
 	Violations []string
 
@@ -156,7 +158,7 @@ func (c *Cluster) sameCluster(ctx context.Context, method string) error {
 	case len(named) > 0 && named[0] != c.ID:
 		return refusal(base.ErrIdentity)
 	case len(named) == 0 && strings.Contains(method, ".State/"):
-		c.violatedLocked("%s came without the header %s", method, base.ClusterHeader)
+		c.violatedLocked("V1: %s came without the header %s", method, base.ClusterHeader)
 	}
 	return nil
 }

@@ -108,7 +108,7 @@ func (n *Node) KeepAliveSession(_ context.Context, q *pb.KeepAliveSessionRequest
 	if s == nil || s.Ended {
 		return nil, refusal(base.ErrSessionEnded)
 	}
-	s.Renewed = true
+	s.Renewals++
 	return &pb.Session{Id: q.GetId(), LeaseMs: s.leaseMs}, nil
 }
 

@@ -55,6 +55,7 @@ func (n *Node) read(q *pb.ReadRequest) (r *pb.ReadResult, err error) {
 	c := n.cluster
 	c.Lock()
 	defer c.Unlock()
+	c.ReadRevision = q.GetMetadataRevision()
 	if _, err := n.rangeLocked(q, false); err != nil {
 		return &pb.ReadResult{Tag: q.GetTag(), Error: apierr.ToDetail(err)}, nil
 	}

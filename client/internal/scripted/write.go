@@ -115,7 +115,7 @@ func (n *Node) receiveWrites(s pb.State_WriteStreamServer, send func(...*pb.Writ
 		}
 		for _, q := range batch.GetRequests() {
 			if q.GetRoute() {
-				n.cluster.With(func() { n.cluster.violatedLocked("a write in a stream has route") })
+				n.cluster.With(func() { n.cluster.violatedLocked("Q2: a write in a stream has route") })
 			}
 			result, d := n.perform(s.Context(), q, func() *pb.WriteResult { return n.applyLocked(q) })
 			switch {
