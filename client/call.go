@@ -97,6 +97,8 @@ func (c *Client) callAny(ctx context.Context, f func(context.Context, grpc.Clien
 			last.Outcome = outcome
 			why = rootCause(why, last)
 			if turnedAway(last) && ctx.Err() == nil {
+				c.redialAfter(address, last)
+				again = again || round+1 < dialsFor(last)
 				continue // other nodes may still accept the client
 			}
 			// f is idempotent, so an unknown outcome is no obstacle.

@@ -222,6 +222,7 @@ func (c *Client) note(address string, err error) {
 	}
 	c.noteContact(address, err)
 	e := fromNode(address, err)
+	c.redialAfter(address, e)
 	c.opts.log.Debug("watching the topology ended", "error", e)
 	c.mu.Lock()
 	c.mu.lastErr = e

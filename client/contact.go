@@ -2,8 +2,10 @@ package keel
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"log/slog"
+	"net"
 	"regexp"
 	"slices"
 	"strings"
@@ -54,7 +56,11 @@ func (c *Client) noteContact(address string, err error) {
 	}
 }
 
-const noAnswer = "no answer"
+const (
+	noAnswer = "no answer"
+	// sentenceBytes is from where a cause is too long to be repeated in one error.
+	sentenceBytes = 60
+)
 
 // grpcWrapping matches what gRPC puts around the cause of a failed connection.
 var grpcWrapping = regexp.MustCompile(`^.*connection error: desc = "(?:transport: )?` +
@@ -65,7 +71,25 @@ func briefly(e *Error) string {
 	if e.Code == codeDeadline {
 		return noAnswer
 	}
-	return grpcWrapping.ReplaceAllString(cmp.Or(e.Hint, e.condition()), "$1")
+	if errors.Is(e, ErrNotFounded) {
+		return e.condition()
+	}
+	return cmp.Or(e.Hint, e.condition())
+}
+
+// plainCause puts gRPC's account of a failed connection into a user's words.
+func plainCause(text string) string {
+	cause := grpcWrapping.ReplaceAllString(text, "$1")
+	ungreeted := strings.Contains(cause, "server preface")
+	switch {
+	case cause == context.DeadlineExceeded.Error(), ungreeted && strings.Contains(cause, net.ErrClosed.Error()):
+		return noAnswer
+	case ungreeted && strings.Contains(cause, "HTTP/1.1"):
+		return "an HTTP server answers; use the node's gRPC port"
+	case ungreeted:
+		return "the connection was closed at once; check that it leads to the gRPC port of a running node"
+	}
+	return cause
 }
 
 // outage lists the addresses that were tried and why each failed, except those that a text names already.
@@ -80,6 +104,9 @@ func (c *Client) outage(text string) (causes []string) {
 			return nil
 		}
 		if (tried || i < len(c.endpoints) && c.mu.nodes[address] != nil) && !strings.Contains(text, address) {
+			if len(why) > sentenceBytes && strings.Contains(text, why) {
+				why = "as said before"
+			}
 			causes = append(causes, address+": "+cmp.Or(why, noAnswer))
 		}
 	}

@@ -94,6 +94,8 @@ type Error struct {
 	stream  bool   // it ended a stream that others share
 	// throttled says that a quota's rate held the call back until its deadline.
 	throttled bool
+	// distrusted says that the client has refused a node's certificate.
+	distrusted bool
 }
 
 // Throttled reports whether a quota's rate has refused the write, or has held it back until its deadline.

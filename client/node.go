@@ -157,7 +157,7 @@ func unsent(err error) error {
 	st := status.Convert(err)
 	switch st.Code() {
 	case codes.Unavailable:
-		return &unsentError{own: newError(ErrUnavailable, OutcomeNotApplied, st.Message()), status: st}
+		return &unsentError{own: newError(ErrUnavailable, OutcomeNotApplied, plainCause(st.Message())), status: st}
 	case codes.DeadlineExceeded, codes.Canceled:
 		return &unsentError{own: newError(ErrDeadline, OutcomeNotApplied, st.Message()), status: st}
 	}

@@ -91,7 +91,9 @@ func (c *nodeCredentials) stream(ctx context.Context, d *grpc.StreamDesc, conn *
 func (c *nodeCredentials) explain(err error) error {
 	unsent, ok := errors.AsType[*unsentError](err)
 	if cause := c.untrusted.Load(); ok && cause != nil {
-		return &unsentError{own: newError(ErrUnauthenticated, OutcomeNotApplied, cause.Error()), status: unsent.status}
+		own := newError(ErrUnauthenticated, OutcomeNotApplied, "the client refuses the node: "+cause.Error())
+		own.distrusted = true
+		return &unsentError{own: own, status: unsent.status}
 	}
 	return err
 }
@@ -105,11 +107,27 @@ func denied(err error) bool {
 // node may accept it: this one is of another cluster, or one side distrusts the other.
 func turnedAway(e *Error) bool { return e.Code == codeIdentity || errors.Is(e, ErrUnauthenticated) }
 
+// dialsFor is on how many connections to an address a denial must be met. Behind a load balancer, the next one
+// may lead to a node that the client trusts.
+func dialsFor(e *Error) int {
+	if e.distrusted {
+		return 4
+	}
+	return 1
+}
+
+// redialAfter makes the next attempt connect anew if the client has refused the node.
+func (c *Client) redialAfter(address string, e *Error) {
+	if e.distrusted {
+		pathHost{c}.Drop(address)
+	}
+}
+
 // noteDenialLocked lets Ready fail early once every endpoint in a row has denied the client.
 func (c *Client) noteDenialLocked(e *Error) {
 	if !denied(e) {
 		c.mu.denials = 0
-	} else if c.mu.denials++; c.mu.denials >= len(c.endpoints) {
+	} else if c.mu.denials++; c.mu.denials >= len(c.endpoints)*dialsFor(e) {
 		close(c.mu.denied)
 		c.mu.denied = make(chan struct{})
 	}

@@ -184,4 +184,9 @@ func (c hiddenCluster) checkTrust(ctx context.Context) {
 		}
 		return nil
 	})
+	balancer, err := procs.Forward("127.0.0.1:0", c.n[1].GRPC, c.n[0].GRPC)
+	noError(t, err)
+	defer balancer.Close()
+	_, err = c.fleet.CtlAt(ctx, []string{balancer.Addr}, "state", "list", "--certs-dir", dir, "--timeout", "100s")
+	noError(t, err) // although its first connection leads to the revoked node
 }

@@ -211,4 +211,5 @@ def transport_detail(error: Any, address: str) -> common_pb2.ErrorDetail:
             hint="check the endpoints and the cluster's status, or give the Client a longer timeout")
     return common_pb2.ErrorDetail(
         reason="unavailable", message=message, outcome=common_pb2.OUTCOME_UNKNOWN, retryable=True,
-        hint="check the endpoints; with TLS, check that ca.crt is the cluster's and the host is certified")
+        hint="check the endpoints, which are gRPC ports; with TLS, check that ca.crt is the cluster's and "
+             "the host is certified")

@@ -2,6 +2,7 @@
 
 import random
 import time
+from collections import Counter
 
 from ._errors import Error, from_detail, refusal
 from ._link import Attempt, Path
@@ -13,6 +14,7 @@ from .v1.common_pb2 import OUTCOME_NOT_APPLIED, ErrorDetail
 # These are not marked retryable, but every request of this client is safe to repeat.
 _TRY_ANOTHER_NODE = ("outcome_unknown", "deadline", "closed", "disk_failed", "identity_mismatch")
 MAX_INTERNAL = 3  # attempts of a write that meet `internal`; the next node may fail at the same request
+_DIALS = 4  # failed handshakes at one address; a load balancer may lead to a trusted node the next time
 _UNTRIED = refusal("deadline", "the timeout passed before the request could be sent; check the cluster's "
                    "status, or use a longer timeout")
 
@@ -30,6 +32,7 @@ class Retries:
         self._failures = Failures()
         self._pause = 0.01
         self._internal = 0
+        self._dials: Counter[Path] = Counter()
 
     def note(self, attempt: Attempt, why: ErrorDetail) -> bool:
         """Take in a failure, and say whether another attempt may succeed."""
@@ -43,6 +46,10 @@ class Retries:
             return self._internal < MAX_INTERNAL
         if why.reason in ("unauthenticated", "identity_mismatch"):
             if attempt.on_trial or attempt.link.retired:
+                return True
+            self._dials[path] += 1
+            if why.reason == "unauthenticated" and why.retryable and self._dials[path] < _DIALS:
+                attempt.link.retired = True
                 return True
             self.untrusted.add(path)
         return why.retryable or why.reason in _TRY_ANOTHER_NODE or why.reason in self._also

@@ -18,6 +18,8 @@ import keelstate.v1.ClusterOuterClass.GetTopologyRequest;
 final class Calls {
     /** How long a node may be silent about the topology before the next is asked as well. */
     private static final long STAGGER_MILLIS = 250;
+    /** Failed handshakes at one address. A load balancer may lead to a trusted node the next time. */
+    private static final int DIALS = 4;
 
     private final Loop loop;
     private final Connections connections;
@@ -202,7 +204,9 @@ final class Calls {
             // A cluster may be restored on only some of its addresses. A minority may just as well have been given
             // to another cluster while this one is down for a moment.
             onlyAnswer = turnedAway > 0 && !reached ? refusal : null;
-            if (onlyAnswer != null && (turnedAway == order.size()
+            if (onlyAnswer != null && onlyAnswer.is("unauthenticated") && rounds + 1 < DIALS) {
+                order.forEach(connections::skipBackoff);
+            } else if (onlyAnswer != null && (turnedAway == order.size()
                     || onlyAnswer.is("identity_mismatch") && 2 * turnedAway > order.size())) {
                 fail(onlyAnswer.among(tried));
                 return;

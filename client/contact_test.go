@@ -1,0 +1,78 @@
+package keel
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// waitLog keeps when a client said that it waits.
+type waitLog struct {
+	sync.Mutex
+	times []time.Time
+}
+
+func (l *waitLog) Write(line []byte) (int, error) {
+	l.Lock()
+	defer l.Unlock()
+	if strings.Contains(string(line), "waiting for the cluster") && strings.Contains(string(line), fakeAddress(0)) {
+		l.times = append(l.times, time.Now())
+	}
+	return len(line), nil
+}
+
+func TestCallsSayThatNodesHangAndEndByTheirDeadline(t *testing.T) {
+	const timeout = 30 * time.Second
+	for _, name := range []string{"write", "read", "scan", "declare", "acquire", "due", "watermark"} {
+		synctest.Test(t, func(t *testing.T) {
+			f, log, ctx := newFake(t, 2), &waitLog{}, t.Context()
+			var hung atomic.Bool
+			c, _ := Open(ctx, []string{fakeAddress(0)}, WithCallTimeout(timeout),
+				WithLogger(slog.New(slog.NewTextHandler(log, nil))),
+				WithDialer(func(ctx context.Context, address string) (net.Conn, error) {
+					conn, err := f.nodes[address[len("node")]-'0'].listener.DialContext(ctx)
+					return &mute{Conn: conn, gone: &hung, closed: make(chan struct{})}, err
+				}))
+			defer func() { _ = c.Close(ctx) }() // nobody hears the farewell
+			v, space := f.value(c), c.Keyspace("k", String.Type())
+			job, _ := DeclareJob(ctx, space, "job")
+			timers, _ := DeclareEventTimers(ctx, space, "timers")
+			putOrStop(t, v)
+			hung.Store(true)
+			begun := time.Now()
+			var err error
+			switch name {
+			case "write":
+				_, err = v.Set(ctx, "k", "v")
+			case "read":
+				_, _, err = v.Get(ctx, "k")
+			case "scan":
+				for _, err = range v.Scan(ctx, ScanOptions{}) {
+				}
+			case "declare":
+				_, err = DeclareJob(ctx, space, "other")
+			case "acquire":
+				_, err = job.AcquireShare(ctx, 0, 1)
+			case "due":
+				_, err = timers.Due(ctx, KeyGroups{}, begun, 1)
+			case "watermark":
+				_, err = job.AdvanceWatermark(ctx)
+			}
+			if err == nil || time.Since(begun) > timeout ||
+				!strings.Contains(err.Error(), fakeAddress(0)) || !strings.Contains(err.Error(), fakeAddress(1)) {
+				t.Errorf("%s after %v: %v", name, time.Since(begun), err)
+			}
+			log.Lock()
+			defer log.Unlock()
+			if len(log.times) != 1 || log.times[0].Sub(begun) > 10*time.Second {
+				t.Errorf("%s began at %v, and said that it waits at %v", name, begun, log.times)
+			}
+		})
+	}
+}
