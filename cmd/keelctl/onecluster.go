@@ -17,7 +17,7 @@ import (
 
 // readingCommands are the last words of the commands that only look at a cluster. Any other may change it.
 var readingCommands = strings.Fields("contains due entries explain export get hash is-empty keys list memory " +
-	"resume-points scan show status values verify watch")
+	"partitions resume-points scan show status values verify watch")
 
 func onlyReads(cmd *cobra.Command) bool { return slices.Contains(readingCommands, cmd.Name()) }
 

@@ -29,7 +29,8 @@ func TestEndpointsOfTwoClustersChangeNeither(t *testing.T) {
 		"node add n4=n4:7000", "node replace n1 --yes", "node drain n1", "node remove n1 --yes",
 		"node rejoin n1 --yes", "shard split 1", "shard merge 1 2", "shard move 1 --to n2", "cluster rebalance",
 		"cluster set-replication 1", "cluster recover --lost n2 --yes", "operation abort 1", "checkpoint cancel 1",
-		"checkpoint rollback --abort", "job drop billing --yes"} {
+		"checkpoint rollback --abort", "job drop billing --yes", "job forget k j p --yes",
+		"job reset k j p --offset 0 --yes"} {
 		all = append(all, strings.Fields(line))
 	}
 	root, tried := (&app{}).command(), map[string]bool{}
