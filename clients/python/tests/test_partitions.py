@@ -151,7 +151,7 @@ class OthersPartitions(ClusterTest):
         owner.declare_partitions({"east": range(64, 128)})
         owner.declare_partitions({"west": range(64)})
         owner.reload()
-        with self.fails("invalid_argument", "was declared for"):
+        with self.fails("invalid_argument", "was declared for", InvalidArgument):
             owner.batch().record("east", 3, total.add_op("b", 1)).commit()
         owner.reload()
         owner.forget_partitions("east")
