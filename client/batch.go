@@ -150,15 +150,18 @@ type Pending struct {
 
 	begun    time.Time // set if Wait is to record the call
 	recorded atomic.Bool
+	// release ends the call timeout of Start, under which a write without a session is sent. It may be nil.
+	release context.CancelFunc
 }
 
 // Start sends the batch and returns at once; it waits only for room and for
 // the first connection. Batches that are started one after the other by one
 // goroutine take effect in that order at each shard. Call Wait.
 func (b *Batch) Start(ctx context.Context) *Pending {
+	ctx, cancel := b.client.bounded(ctx)
 	begun := b.client.metrics.Now()
 	p := b.start(ctx, b.client.era.Load())
-	p.begun = begun
+	p.begun, p.release = begun, cancel
 	return p
 }
 
@@ -175,12 +178,17 @@ func (b *Batch) start(ctx context.Context, during *era) *Pending {
 // client goes on to resolve the request in the background, unless no attempt can
 // have applied it: then it is taken back and the outcome is not applied.
 func (p *Pending) Wait(ctx context.Context) (_ Result, err error) {
+	ctx, cancel := p.client.bounded(ctx)
+	defer cancel()
 	defer func() { p.ended(ctx, err) }()
 	if p.err != nil {
 		return Result{}, p.err
 	}
 	var r Result
 	p.client.collect(ctx, p.parts, &r)
+	if p.release != nil && ctx.Err() == nil {
+		p.release()
+	}
 	var first error
 	for i := range r.Parts {
 		e := p.client.withContacts(explainOldOp(p.client.explain(ctx, p.era, r.Parts[i].Err)))

@@ -242,6 +242,8 @@ func raise(n *atomic.Uint64, to uint64) {
 
 // Topology returns the cluster as the client knows it, after Ready.
 func (c *Client) Topology(ctx context.Context) (*keelstatepb.Topology, error) {
+	ctx, cancel := c.bounded(ctx)
+	defer cancel()
 	if err := c.Ready(ctx); err != nil {
 		return nil, err
 	}

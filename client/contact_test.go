@@ -29,7 +29,7 @@ func (l *waitLog) Write(line []byte) (int, error) {
 
 func TestCallsSayThatNodesHangAndEndByTheirDeadline(t *testing.T) {
 	const timeout = 30 * time.Second
-	for _, name := range []string{"write", "read", "scan", "declare", "acquire", "due", "watermark"} {
+	for _, name := range []string{"write", "pipeline", "read", "scan", "declare", "acquire", "due", "watermark"} {
 		synctest.Test(t, func(t *testing.T) {
 			f, log, ctx := newFake(t, 2), &waitLog{}, t.Context()
 			var hung atomic.Bool
@@ -50,6 +50,8 @@ func TestCallsSayThatNodesHangAndEndByTheirDeadline(t *testing.T) {
 			switch name {
 			case "write":
 				_, err = v.Set(ctx, "k", "v")
+			case "pipeline":
+				_, err = c.Batch().Add(v.SetOp("k", "v")).Start(ctx).Wait(ctx)
 			case "read":
 				_, _, err = v.Get(ctx, "k")
 			case "scan":
@@ -75,4 +77,35 @@ func TestCallsSayThatNodesHangAndEndByTheirDeadline(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestCallTimeoutBoundsTheWaitForTheFirstConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, ctx := newFake(t, 1), t.Context()
+		known := f.client()
+		defer f.end(known)
+		c, _ := Open(ctx, []string{fakeAddress(0)}, WithCallTimeout(time.Second),
+			WithDialer(func(context.Context, string) (net.Conn, error) { return nil, net.ErrClosed }))
+		defer func() { _ = c.Close(ctx) }()
+		begun := time.Now()
+		_, topology := c.Topology(ctx)
+		_, participant := c.Participate(ctx, "p")
+		_, batch := c.Batch().Add(f.value(known).SetOp("k", "v")).Start(ctx).Wait(ctx)
+		took := time.Since(begun).Round(time.Second)
+		if topology == nil || participant == nil || batch == nil || took != 3*time.Second {
+			t.Errorf("after %s: %v, %v, %v", took, topology, participant, batch)
+		}
+	})
+}
+
+func TestBatchWithoutASessionOutlivesItsStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(t, 1)
+		c := f.client(WithCallTimeout(time.Minute))
+		defer f.end(c)
+		p := c.Batch().WithoutSession().Add(f.value(c).SetOp("k", "v")).Start(t.Context())
+		if _, err := p.Wait(t.Context()); err != nil {
+			t.Error(err)
+		}
+	})
 }

@@ -58,6 +58,8 @@ type Restored struct {
 // counts: the one before gets ErrConflict. Until Close the cluster keeps the newest
 // checkpoint that has the name's position, even if the client has gone.
 func (c *Client) Participate(ctx context.Context, name string) (*Participant, error) {
+	ctx, cancel := c.bounded(ctx)
+	defer cancel()
 	var s *session
 	var got *keelstatepb.RegisterParticipantResponse
 	for registered := false; !registered; {

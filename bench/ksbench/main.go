@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	sdkmetric "go.opentelemetry.io/otel/sdk/metric"
 
 	keel "github.com/keelstate/keelstate/client"
 )
@@ -23,7 +22,7 @@ func main() {
 	defer stop()
 	root := &cobra.Command{Use: "ksbench", Short: "Measure a cluster", SilenceUsage: true}
 	root.AddCommand(loadCommand(), fillCommand(), resumeCommand(), restartCommand(), checkpointsCommand(), ttlCommand(), consoleCommand(), broadcastCommand(), jobsCommand(), quotaCommand(), pythonCommand(), reportCommand())
-	root.AddCommand(relayCommand(), clientsCommand())
+	root.AddCommand(relayCommand())
 	if err := root.ExecuteContext(ctx); err != nil {
 		os.Exit(1)
 	}
@@ -35,7 +34,6 @@ type common struct {
 	json      string
 	label     string
 	verbose   bool
-	metrics   bool
 }
 
 func (c *common) register(cmd *cobra.Command) {
@@ -43,7 +41,6 @@ func (c *common) register(cmd *cobra.Command) {
 	f.StringVar(&c.endpoints, "endpoints", "127.0.0.1:7401", "gRPC addresses, separated by commas")
 	f.StringVar(&c.json, "json", "", "append the results to this file, one JSON object a line")
 	f.BoolVar(&c.verbose, "verbose", false, "log what the client does, to stderr")
-	f.BoolVar(&c.metrics, "metrics", false, "record the client's metrics with OpenTelemetry's SDK")
 	f.StringVar(&c.label, "label", "", "text to keep with the results, such as the build")
 }
 
@@ -52,10 +49,6 @@ func (c *common) open(ctx context.Context, opts ...keel.Option) (*keel.Client, e
 	if c.verbose {
 		log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug}))
 		opts = append(opts, keel.WithLogger(log))
-	}
-	if c.metrics {
-		provider := sdkmetric.NewMeterProvider(sdkmetric.WithReader(sdkmetric.NewManualReader()))
-		opts = append(opts, keel.WithMeterProvider(provider))
 	}
 	client, err := keel.Open(ctx, strings.Split(c.endpoints, ","), append(opts, keel.WithCertsDir(os.Getenv("KEELSTATE_CERTS_DIR")))...)
 	if err != nil {

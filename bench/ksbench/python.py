@@ -37,21 +37,6 @@ def some_keys():
     return random.choices(KEYS, k=SPEC["per"])
 
 
-def record_metrics():
-    from opentelemetry.metrics import set_meter_provider
-    from opentelemetry.sdk.metrics import MeterProvider
-    from opentelemetry.sdk.metrics.export import InMemoryMetricReader
-    set_meter_provider(MeterProvider([InMemoryMetricReader()]))
-
-
-def seconds_to_first_write():
-    begun = time.monotonic()
-    with Client(SPEC["endpoints"], certs_dir=CERTS_DIR) as client:
-        state = client.keyspace("bench", STRING).value("value", BYTES)
-        client.batch().add(state.set_many_op([(key, VALUE) for key in some_keys()])).commit()
-        return time.monotonic() - begun
-
-
 def pipelined_batches():
     with Client(SPEC["endpoints"], certs_dir=CERTS_DIR) as client:
         state = client.keyspace("bench", STRING).value("value", BYTES)
@@ -95,11 +80,6 @@ async def tasks(work):
 
 
 if __name__ == "__main__":
-    if SPEC.get("metrics"):
-        record_metrics()
-    if SPEC["work"] == "first":
-        print(json.dumps({"seconds": seconds_to_first_write()}))
-        sys.exit()
     result = asyncio.run(tasks(SPEC["work"])) if SPEC["asyncio"] else pipelined_batches()
     if not result.keys:
         sys.exit("no call ended in time; use a longer --time")
