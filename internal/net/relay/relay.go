@@ -45,6 +45,7 @@ type Relay struct {
 	mu      sync.Mutex
 	tunnels []*tunnel      // oldest first
 	dials   map[string]int // under way, by node
+	warned  time.Time
 }
 
 // New returns the relay of the port that has this gate. Both connections of a tunnel count there, and all
@@ -167,6 +168,10 @@ func (r *Relay) add(t *tunnel) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if limits := r.gate.Limits(); len(r.tunnels) >= limits.Open/4 {
+		if time.Since(r.warned) > time.Minute { // a client that gives way learns no reason
+			r.warned = time.Now()
+			r.log.Warn(errFull.Text, "relayed", len(r.tunnels), "max_connections", limits.Open)
+		}
 		i := slices.IndexFunc(r.tunnels, func(t *tunnel) bool { return time.Since(t.begun) < limits.PendingTime })
 		if i < 0 {
 			return false

@@ -145,6 +145,8 @@ func TestTunnelsOfIdleAndFrozenCallersEnd(t *testing.T) {
 
 func TestAtTheLimitOnlyYoungTunnelsGiveWay(t *testing.T) {
 	withMembers(t, 8, func(t *testing.T, a *member) {
+		var log strings.Builder
+		a.log = slog.New(slog.NewTextHandler(&log, nil))
 		old := a.tunnel(t, "b")
 		wantAnswer(t, old, "b ada hello")
 		<-time.After(time.Minute)
@@ -152,6 +154,10 @@ func TestAtTheLimitOnlyYoungTunnelsGiveWay(t *testing.T) {
 		wantAnswer(t, a.tunnel(t, "b"), "b ada hello")
 		synctest.Wait()
 		wantAnswer(t, young, "")
+		wantAnswer(t, a.tunnel(t, "b"), "b ada hello")
+		if strings.Count(log.String(), "raise --max-connections") != 1 {
+			t.Errorf("two tunnels gave way, and the log is %q", &log)
+		}
 		<-time.After(time.Minute)
 		wantRefusal(t, Connect(t.Context(), a.connect(t), "b"), Busy)
 		wantAnswer(t, old, "b ada hello")
