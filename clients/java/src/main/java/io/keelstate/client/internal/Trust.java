@@ -1,6 +1,7 @@
 package io.keelstate.client.internal;
 
 import io.grpc.netty.shaded.io.netty.util.NetUtil;
+import java.io.IOException;
 import java.net.InetAddress;
 import java.security.GeneralSecurityException;
 import java.security.cert.CertPathBuilder;
@@ -31,6 +32,7 @@ record Trust(List<X509Certificate> authorities, Revoked revoked) {
     private static final int DNS_NAME = 2;
     private static final int URI_NAME = 6;
     private static final int IP_ADDRESS = 7;
+    private static final String NAME_CONSTRAINTS = "2.5.29.30";
     /** The extended key usages serverAuth and any. */
     private static final List<String> SERVING = List.of("1.3.6.1.5.5.7.3.1", "2.5.29.37.0");
     private static final Pattern NODE_ROLE = Pattern.compile("(?i:keelstate)://node/?#?");
@@ -90,8 +92,31 @@ record Trust(List<X509Certificate> authorities, Revoked revoked) {
         if (path.stream().anyMatch(link -> link.getSigAlgName().startsWith("SHA1"))) {
             throw new CertificateException("it is signed with SHA-1; issue a new one");
         }
-        path.add(built.getTrustAnchor().getTrustedCert());
+        X509Certificate authority = built.getTrustAnchor().getTrustedCert();
+        checkNameConstraints(authority, chain.get(0));
+        path.add(authority);
         return path;
+    }
+
+    /** The JDK applies those of intermediate CAs only. */
+    private static void checkNameConstraints(X509Certificate authority, X509Certificate leaf)
+            throws CertificateException {
+        if (authority.getExtensionValue(NAME_CONSTRAINTS) == null) {
+            return;
+        }
+        X509CertSelector permitting = new X509CertSelector();
+        try {
+            for (int type : List.of(DNS_NAME, URI_NAME, IP_ADDRESS)) {
+                for (String name : names(leaf, type)) {
+                    permitting.addPathToName(type, name.replaceAll("[*_]", "0-0")); // the JDK parses neither
+                }
+            }
+        } catch (IOException e) {
+            throw new CertificateException("one of its names cannot be read; issue a new one", e);
+        }
+        if (!permitting.match(authority)) {
+            throw new CertificateException("it breaks the name constraints in ca.crt; issue one with permitted names");
+        }
     }
 
     private static boolean validAt(X509Certificate link, Instant now) {

@@ -97,6 +97,20 @@ class TrustTest {
         refused("incomplete", () -> Pem.certificates("ca.crt", whole + whole.substring(0, 100)));
     }
 
+    @Test
+    void theNameConstraintsOfARootApply() throws Exception {
+        openssl(dir, "ecparam -name prime256v1 -genkey -out ca.key");
+        openssl(dir, "ecparam -name prime256v1 -genkey -out key");
+        openssl(dir, "req -x509 -key ca.key -subj /CN=ca -days 1 -out ca.crt"
+                + " -addext nameConstraints=permitted;DNS:db,excluded;IP:10.0.0.0/255.0.0.0");
+        Trust trust = new Trust(read("ca.crt"), Revoked.NONE);
+        trust.verify(issue(NODE + ",DNS:a_1.db,IP:127.0.0.1", "-days 1"), "a.db");
+        trust.verify(issue("URI:keelstate://node,IP:::1", "-days 1"), "::1");
+        for (String outside : List.of(",DNS:a.web", ",IP:10.1.2.3")) {
+            refused("name constraints", () -> trust.verify(issue(NODE + outside, "-days 1"), "a.db"));
+        }
+    }
+
     private List<X509Certificate> issue(String names, String flags) throws Exception {
         Files.writeString(dir.resolve("extensions"), "subjectAltName=" + names + "\n");
         openssl(dir, "req -new -key key -subj /CN=n1 -out csr");
