@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -18,17 +18,20 @@ import (
 
 // clientsBench measures what detours and metrics cost each client. Every round has new clusters.
 type clientsBench struct {
-	before, python, dir string
-	loads               []string
-	rounds, turns       int
-	seconds             time.Duration
-	samples             map[string][]float64
+	before, python, dir  string
+	languages            []string
+	rounds, turns, batch int
+	seconds              time.Duration
+	samples              map[string][]float64
 }
+
+// warmUps are long enough for the JVM's compiler.
+var warmUps = map[string]time.Duration{"go": 2 * time.Second, "python": time.Second, "java": 12 * time.Second}
 
 // clientSide is one way to run a load.
 type clientSide struct {
-	tree, endpoints string
-	metrics         bool
+	name, tree, endpoint string
+	metrics              bool
 }
 
 func clientsCommand() *cobra.Command {
@@ -36,14 +39,14 @@ func clientsCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "clients", Short: "Measure detours and metrics in all clients", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd.Context()) }}
 	f := cmd.Flags()
-	f.StringSliceVar(&o.loads, "loads", []string{"go-batch", "python-batch", "java-batch"},
-		"go, python or java, with -batch (100 keys) or -write (one)")
-	f.StringVar(&o.before, "before", "", "compare with another checkout, which has built bin/, .bench/ksbench and Java")
+	f.StringSliceVar(&o.languages, "clients", []string{"java", "go", "python"}, "which clients are measured")
+	f.IntVar(&o.batch, "batch", 100, "the keys of a batch")
+	f.StringVar(&o.before, "before", "", "compare with another checkout, which has built bin/ and the Java client")
 	f.StringVar(&o.python, "python", "/usr/bin/python3", "an interpreter that has grpcio and OpenTelemetry's SDK")
 	f.StringVar(&o.dir, "dir", ".bench", "where the nodes keep their data")
 	f.IntVar(&o.rounds, "rounds", 3, "how often new clusters are made")
-	f.IntVar(&o.turns, "turns", 2, "how often each side is measured in a round")
-	f.DurationVar(&o.seconds, "time", 3*time.Second, "how long each measurement takes")
+	f.IntVar(&o.turns, "turns", 30, "how often each side is measured in a round")
+	f.DurationVar(&o.seconds, "time", 400*time.Millisecond, "how long each measurement takes")
 	return cmd
 }
 
@@ -61,8 +64,8 @@ func (o *clientsBench) run(ctx context.Context) error {
 	return nil
 }
 
-func (o *clientsBench) note(load, what string, value float64) {
-	o.samples[load+": "+what] = append(o.samples[load+": "+what], value)
+func (o *clientsBench) note(language, what string, value float64) {
+	o.samples[language+": "+what] = append(o.samples[language+": "+what], value)
 }
 
 func (o *clientsBench) round(ctx context.Context, round int) (err error) {
@@ -71,7 +74,7 @@ func (o *clientsBench) round(ctx context.Context, round int) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	sides := map[string]clientSide{}
+	var sides []clientSide
 	for name, tree := range map[string]string{"direct": ".", "detour": ".", "before": o.before} {
 		if tree == "" {
 			continue
@@ -85,53 +88,68 @@ func (o *clientsBench) round(ctx context.Context, round int) (err error) {
 		if err := c.Init(ctx, "--shards", "4"); err != nil {
 			return err
 		}
-		sides[name] = clientSide{tree: tree, endpoints: c.Nodes[round%3].GRPC}
-	}
-	sides["metrics"] = clientSide{".", sides["direct"].endpoints, true}
-	if err := o.firstWrites(ctx, sides["detour"]); err != nil {
-		return err
-	}
-	for turn := range o.turns {
-		for _, load := range o.loads {
-			if err := o.turn(ctx, load, sides, (round*o.turns+turn)%2 == 1); err != nil {
+		side := clientSide{name: name, tree: tree, endpoint: c.Nodes[round%3].GRPC}
+		switch sides = append(sides, side); name {
+		case "direct":
+			sides = append(sides, clientSide{"metrics", tree, side.endpoint, true})
+		case "before": // so its cluster has as much work as the direct one, and the noise shows
+			sides = append(sides, clientSide{"before again", tree, side.endpoint, false})
+		case "detour":
+			if err := o.firstWrites(ctx, side); err != nil {
 				return err
 			}
 		}
 	}
+	for _, language := range o.languages {
+		rates, err := o.rates(ctx, language, sides)
+		if err != nil {
+			return err
+		}
+		fmt.Printf("%s, batches/s:", language)
+		for _, name := range slices.Sorted(maps.Keys(rates)) {
+			fmt.Printf(" %s %.0f;", name, rates[name])
+		}
+		fmt.Println()
+		o.note(language, "through one endpoint, against direct", rates["detour"]/rates["direct"])
+		o.note(language, "with metrics, against without", rates["metrics"]/rates["direct"])
+		if o.before != "" {
+			o.note(language, "direct, against --before", 2*rates["direct"]/(rates["before"]+rates["before again"]))
+			o.note(language, "--before, against itself", rates["before again"]/rates["before"])
+		}
+	}
 	return nil
 }
 
-// turn measures the direct side between the two that differ least from it.
-func (o *clientsBench) turn(ctx context.Context, load string, sides map[string]clientSide, backwards bool) error {
-	order, rates := []string{"before", "direct", "metrics", "detour"}, map[string]float64{}
-	if backwards {
-		slices.Reverse(order)
-	}
-	for _, name := range order {
-		if s, has := sides[name]; has {
-			r, err := o.measure(ctx, load, s)
-			if err != nil {
-				return fmt.Errorf("%s, %s: %w", load, name, err)
-			}
-			rates[name] = r.KeysPerSecond
+// rates returns the mean rate of each side. They take many short turns in random order, because the speed of a
+// shared machine drifts by far more than they differ.
+func (o *clientsBench) rates(ctx context.Context, language string,
+	sides []clientSide) (rates map[string]float64, err error) {
+	loads := make([]*clientLoad, len(sides))
+	for i, s := range sides {
+		if loads[i], err = o.startLoad(ctx, language, s); err != nil {
+			return nil, err
+		}
+		defer func() { err = errors.Join(err, loads[i].stop()) }()
+		if _, err := loads[i].rate(warmUps[language]); err != nil {
+			return nil, err
 		}
 	}
-	fmt.Printf("%s, keys/s:", load)
-	for _, name := range slices.Sorted(maps.Keys(rates)) {
-		fmt.Printf(" %s %.0f", name, rates[name])
+	rates = map[string]float64{}
+	for range o.turns {
+		for _, i := range rand.Perm(len(sides)) {
+			rate, err := loads[i].rate(o.seconds)
+			if err != nil {
+				return nil, err
+			}
+			rates[sides[i].name] += rate / float64(o.turns)
+		}
 	}
-	fmt.Println()
-	o.note(load, "through one endpoint, against direct", rates["detour"]/rates["direct"])
-	o.note(load, "with metrics, against without", rates["metrics"]/rates["direct"])
-	if o.before != "" {
-		o.note(load, "direct, against --before", rates["direct"]/rates["before"])
-	}
-	return nil
+	return rates, nil
 }
 
 // firstWrites times new clients while the advertised addresses refuse them, and then while they are silent.
 func (o *clientsBench) firstWrites(ctx context.Context, hidden clientSide) error {
-	client, err := (&common{endpoints: hidden.endpoints}).open(ctx)
+	client, err := (&common{endpoints: hidden.endpoint}).open(ctx)
 	if err != nil {
 		return err
 	}
@@ -140,13 +158,15 @@ func (o *clientsBench) firstWrites(ctx context.Context, hidden clientSide) error
 		return err
 	}
 	each := func(how string) error {
-		for _, load := range o.loads {
-			language, _, _ := strings.Cut(load, "-")
-			r, err := o.measure(ctx, language+"-first", hidden)
+		for _, language := range o.languages {
+			l, err := o.startLoad(ctx, language, hidden)
+			if err == nil {
+				err = l.stop()
+			}
 			if err != nil {
 				return err
 			}
-			o.note(language, "seconds to the first write, "+how, r.Seconds)
+			o.note(language, "seconds to the first write, "+how, l.firstWrite)
 		}
 		return nil
 	}

@@ -22,7 +22,7 @@ func main() {
 	defer stop()
 	root := &cobra.Command{Use: "ksbench", Short: "Measure a cluster", SilenceUsage: true}
 	root.AddCommand(loadCommand(), fillCommand(), resumeCommand(), restartCommand(), checkpointsCommand(), ttlCommand(), consoleCommand(), broadcastCommand(), jobsCommand(), quotaCommand(), pythonCommand(), reportCommand())
-	root.AddCommand(relayCommand())
+	root.AddCommand(relayCommand(), clientsCommand())
 	if err := root.ExecuteContext(ctx); err != nil {
 		os.Exit(1)
 	}

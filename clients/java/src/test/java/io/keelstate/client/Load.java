@@ -1,14 +1,15 @@
 package io.keelstate.client;
 
+import java.nio.charset.StandardCharsets;
 import java.util.ArrayDeque;
 import java.util.List;
 import java.util.Random;
+import java.util.Scanner;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Supplier;
 
-/** The Java side of {@code ksbench clients}. Its arguments are an endpoint, a work, seconds, and whether to count. */
+/** The Java load of {@code ksbench clients}; type clientLoad there describes its input and output. */
 final class Load {
-    private static final double WARMUP_SECONDS = 6;
     private static final int IN_FLIGHT = 64;
     private static final int KEYS = 10_000;
 
@@ -18,23 +19,21 @@ final class Load {
     public static void main(String[] args) {
         long begun = System.nanoTime();
         KeelClient.Builder builder = KeelClient.builder().endpoints(List.of(args[0]));
-        if (Boolean.parseBoolean(args[3])) {
+        if (Boolean.parseBoolean(args[2])) {
             Totals.of(builder);
         }
         try (KeelClient client = builder.build()) {
             var state = client.keyspace("bench", Codecs.STRING).declareValue("value", Codecs.BYTES).join();
-            int keys = args[1].equals("write") ? 1 : 100;
+            int keys = Integer.parseInt(args[1]);
             byte[] value = new byte[100];
             Random random = new Random();
             Supplier<CompletableFuture<Void>> write = () -> client.write(
                     random.ints(keys, 0, KEYS).mapToObj(n -> state.setOp("key-" + n, value)).toList());
             write.get().join();
-            if (args[1].equals("first")) {
-                System.out.println("{\"seconds\": " + secondsSince(begun) + "}");
-                return;
+            System.out.println(secondsSince(begun));
+            for (Scanner turns = new Scanner(System.in, StandardCharsets.UTF_8); turns.hasNextLine();) {
+                System.out.println(rate(write, Double.parseDouble(turns.nextLine())));
             }
-            rate(write, WARMUP_SECONDS);
-            System.out.println("{\"keys_per_s\": " + keys * rate(write, Double.parseDouble(args[2])) + "}");
         }
     }
 
