@@ -173,7 +173,8 @@ async def wait(api: Api, flight: Flight, deadline: float) -> Result:
         api.writer.withdraw(flight)
     with api.router.lock:
         result = Result([_part_result(write) for write in flight.writes])
-    api.connection.metrics.publish()
+    if not api.writer.busy:  # a pipeline leaves it to the next tick, because the SDK is quicker in bursts
+        api.connection.metrics.publish()
     errors = [part.error for part in result.parts if part.error]
     if not errors:
         return result
