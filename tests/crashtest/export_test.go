@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"maps"
 	"net/http"
@@ -14,6 +15,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/zeebo/xxh3"
+
 	keel "github.com/keelstate/keelstate/client"
 	"github.com/keelstate/keelstate/tests/compat"
 )
@@ -21,20 +24,24 @@ import (
 // treeHash covers the names, modification times and contents below a directory.
 func treeHash(t *testing.T, dir string) string {
 	t.Helper()
-	h := sha256.New()
+	h := xxh3.New() // the Raft logs are large
 	noError(t, filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
 		info, err := e.Info()
-		var content []byte
-		if err == nil && !e.IsDir() {
-			content, err = os.ReadFile(path)
+		if err != nil {
+			return err
 		}
-		if err == nil {
-			fmt.Fprintln(h, path, info.ModTime(), sha256.Sum256(content))
+		if fmt.Fprintln(h, path, info.ModTime(), info.Size()); e.IsDir() {
+			return nil
 		}
-		return err
+		f, err := os.Open(path)
+		if err != nil {
+			return err
+		}
+		_, err = io.Copy(h, f)
+		return errors.Join(err, f.Close())
 	}))
 	return fmt.Sprintf("%x", h.Sum(nil))
 }

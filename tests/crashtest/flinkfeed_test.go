@@ -17,9 +17,9 @@ import (
 
 const (
 	// rowsPerFile divides the number of sample flights.
-	rowsPerFile = 100
+	rowsPerFile = 40
 	// mostAhead bounds the job's backlog on a busy machine.
-	mostAhead = 5000
+	mostAhead = 50 * rowsPerFile
 )
 
 // flinkFeed gives flights to the job in flink/flights until it is stopped, and judges the job's output.

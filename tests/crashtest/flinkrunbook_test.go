@@ -73,11 +73,14 @@ func (r *runbook) newestPoint(id string) listedPoint {
 
 // awaitPoints waits until each job has taken two more points, and so has replaced those that it had.
 func (r *runbook) awaitPoints() {
-	for name, id := range r.ids {
-		for range 2 {
-			before := r.newestPoint(id)
+	for range 2 {
+		before := map[string]int{}
+		for _, id := range r.ids {
+			before[id] = r.newestPoint(id).Checkpoint
+		}
+		for name, id := range r.ids {
 			r.flink.await(name+" has a new resume point", func() error {
-				if now := r.newestPoint(id); now.Checkpoint <= before.Checkpoint {
+				if now := r.newestPoint(id); now.Checkpoint <= before[id] {
 					return fmt.Errorf("its newest is %+v", now)
 				}
 				return nil
