@@ -89,8 +89,13 @@
                 <artifactId>maven-surefire-plugin</artifactId>
                 <version>3.5.2</version>
                 <configuration>
-                    <!-- What Flink's own configuration opens on Java 17. -->
-                    <argLine>-Xmx2g --add-opens=java.base/java.util=ALL-UNNAMED --add-opens=java.base/java.lang=ALL-UNNAMED</argLine>
+                    <!-- Tests are too brief for the optimizing compiler, and often wait for their nodes.
+                         The packages are those that Flink's own configuration opens on Java 17. -->
+                    <forkCount>2</forkCount>
+                    <argLine>
+                        -Xmx2g -XX:TieredStopAtLevel=1 -XX:ReservedCodeCacheSize=240m -XX:+UseSerialGC
+                        --add-opens=java.base/java.util=ALL-UNNAMED --add-opens=java.base/java.lang=ALL-UNNAMED
+                    </argLine>
                     <redirectTestOutputToFile>true</redirectTestOutputToFile>
                 </configuration>
             </plugin>

@@ -133,7 +133,7 @@
                 <version>3.5.2</version>
                 <configuration>
                     <forkCount>2</forkCount>
-                    <argLine>-Djdk.net.hosts.file=src/test/resources/hosts</argLine>
+                    <argLine>-XX:TieredStopAtLevel=1 -Djdk.net.hosts.file=src/test/resources/hosts</argLine>
                     <properties>
                         <configurationParameters>
                             junit.jupiter.execution.timeout.default = 5 m

@@ -23,7 +23,11 @@ func runJava(ctx context.Context, r *runner) tally {
 func runSlowJava(ctx context.Context, r *runner) tally {
 	t := r.check(ctx, "java-slow", "checkstyle", maven("-Pconformance", "--fail-at-end", "checkstyle:check")...)
 	t.add(r.check(ctx, "java-slow", "errorprone", maven("-Perrorprone", "-pl", "backend", "-am", "compile")...))
-	t.add(r.javaTest(ctx, "java-slow", "-Pconformance", "-Dgroups=slow", "package"))
+	args := []string{"-Pconformance", "-Dgroups=slow", "package"}
+	if r.opts.plain() {
+		args = append(args, "-Ddifferential.seeds=1") // one seed has every kind of cache
+	}
+	t.add(r.javaTest(ctx, "java-slow", args...))
 	return t
 }
 
