@@ -54,6 +54,8 @@ class Probe:
             return
         if (error := self.call.exception()) is not None:
             self.why = self.link.explain(error, self.attempt.on_trial)
+            if self.why.reason == "unavailable" and not self.link.path.node:
+                self.link.retired = True  # a channel without calls may take 5 s to connect again
             return
         answer, node = self.call.result(), self.link.path.node
         if node and answer.answered_by not in ("", node):
@@ -72,9 +74,9 @@ class Probes(list[Probe]):
     def __init__(self) -> None:
         self._ended: SimpleQueue[Probe] = SimpleQueue()
 
-    def start(self, attempt: Attempt) -> Probe:
+    def start(self, attempt: Attempt, knock: bool = True) -> Probe:
         self.append(probe := Probe(attempt))
-        if attempt.link.path.via and not attempt.link.dialled:
+        if knock and attempt.link.path.via and not attempt.link.dialled:
             threading.Thread(None, probe.knock, "keelstate-knock", [self._ended], daemon=True).start()
         else:
             self._call(probe)

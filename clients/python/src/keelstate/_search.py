@@ -11,6 +11,7 @@ _PROBE_SECONDS = 3.0
 _ENDPOINT_SECONDS = 1.0
 _DIRECT_ALONE_SECONDS = 1.0  # no detour is probed while the direct path has been silent for less
 _MOMENT_SECONDS = 0.25
+_REDIALS = 3
 _SHARED = refusal("unavailable", "several nodes advertise this address")
 
 
@@ -64,10 +65,20 @@ class Search:
             deadline = time.monotonic() + _PROBE_SECONDS
             if best := max((e for e in endpoints if e.topology), key=self._merit, default=None):
                 endpoints.remove(best)
-                self._await(self._probe(self._direct._replace(via=best.link.path.address)), deadline)
+                self._try_detour(self._direct._replace(via=best.link.path.address), deadline)
             elif not self._probes.wait(deadline):
                 break
         return found
+
+    def _try_detour(self, path: Path, deadline: float) -> None:
+        """A load balancer may give the knock to a sound node, and gRPC's connection to a broken one."""
+        probe = first = self._probe(path)
+        for _ in range(_REDIALS):
+            if self._await(probe, deadline) or not (probe.done and first.relayed):
+                return
+            attempt = Attempt(self._new_link(path), _PROBE_SECONDS, self._cluster)
+            probe = self._probes.start(attempt, knock=False)
+        self._await(probe, deadline)
 
     def _merit(self, endpoint: Probe) -> tuple[bool, bool]:
         itself = endpoint.topology is not None and endpoint.topology.answered_by == self._direct.node
