@@ -18,6 +18,7 @@ func connectionScenarios() []scenario {
 		{"O2", "a client that waits says so", "logs", waitingIsLogged},
 		{"O1", "the error names every endpoint", "", errorNamesEveryEndpoint},
 		{"O3", "calls, retries, errors, throttling and detours are counted", "metrics", metricsCount},
+		{"O3", "a batch that times out is counted", "metrics", timeoutCounts},
 		{"Q5", "an attempt outlasts a node's search for the leader", "", func(t *trial) {
 			t.open()
 			t.SetScript(func(_ int, q *pb.WriteRequest) deed {
@@ -43,6 +44,12 @@ func connectionScenarios() []scenario {
 		{"D1", "the endpoint is a load balancer", "detours", func(t *trial) {
 			t.hide()
 			t.worksThrough(t.balancer())
+		}},
+		{"D1", "every second backend of a load balancer is down", "detours", func(t *trial) {
+			t.hide()
+			l := t.port()
+			t.serve(0, halfDown{l})
+			t.worksThrough(l.Addr().String())
 		}},
 		{"D2", "all nodes advertise the load balancer", "detours", func(t *trial) {
 			balancer := t.balancer()
@@ -210,4 +217,14 @@ func metricsCount(t *trial) {
 			return strings.Contains(strings.Join(t.ok("metrics"), " ")+" ", "keelstate.client."+want)
 		})
 	}
+}
+
+func timeoutCounts(t *trial) {
+	t.openImpatient()
+	t.SetScript(func(int, *pb.WriteRequest) deed { return deed{} })
+	t.ok("start", low, "a")
+	t.want(t.ask("wait"), "error deadline")
+	t.await("the error in the metrics", func() bool {
+		return strings.Contains(strings.Join(t.ok("metrics"), " "), ".errors,operation=write,reason=deadline:")
+	})
 }

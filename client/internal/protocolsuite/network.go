@@ -119,6 +119,16 @@ func (d *door) Accept() (net.Conn, error) {
 	}
 }
 
+// halfDown is a port that closes every second connection.
+type halfDown struct{ net.Listener }
+
+func (h halfDown) Accept() (net.Conn, error) {
+	if nc, err := h.Listener.Accept(); err == nil {
+		_ = nc.Close()
+	}
+	return h.Listener.Accept()
+}
+
 // balance lets the nodes take the connections of a port in turn.
 func (n *network) balance(l net.Listener) {
 	turns := make([]chan struct{}, nodeCount)

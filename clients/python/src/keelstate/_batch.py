@@ -3,6 +3,7 @@
 import reprlib
 import time
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Self
 
@@ -111,12 +112,13 @@ class BatchCore:
             return await self._api.writer.start(await self._content(deadline), era, deadline)
 
     async def _start(self) -> Flight:
-        """The batch is measured until it is resolved, whether or not anybody waits for it."""
+        """The batch is measured until it is resolved, or a wait for it times out."""
         metrics, began = self._api.connection.metrics, time.monotonic()
         with metrics.opening("write"):
             flight = await self._send_once(self._api.connection.deadline())
         if metrics.on:
-            flight.done.subscribe(lambda: metrics.ended("write", began, next(
+            flight.unmeasured.append(began)
+            flight.done.subscribe(lambda: _measure(self._api, flight, next(
                 (write.failure.reason for write in flight.writes if write.failure), "")))
         return flight
 
@@ -168,14 +170,21 @@ class PendingCore:
         return await self._batch._outcome(self._flight, self._batch._api.deadline(timeout))
 
 
+def _measure(api: Api, flight: Flight, reason: str) -> None:
+    with suppress(IndexError):
+        api.connection.metrics.ended("write", flight.unmeasured.pop(), reason)
+
+
 async def wait(api: Api, flight: Flight, deadline: float) -> Result:
     if not await api.writer.wait(flight, deadline):
         api.writer.withdraw(flight)
     with api.router.lock:
         result = Result([_part_result(write) for write in flight.writes])
-    if not api.writer.busy:  # a pipeline leaves it to the next tick, because the SDK is quicker in bursts
-        api.connection.metrics.publish()
     errors = [part.error for part in result.parts if part.error]
+    if errors:
+        _measure(api, flight, errors[0].reason)
+    if errors or not api.writer.busy:  # a pipeline leaves it to the next tick: the SDK is quicker in bursts
+        api.connection.metrics.publish()
     if not errors:
         return result
     ended = [error for error in errors if error.reason == "session_ended"]

@@ -31,6 +31,7 @@ class Flight:
         self.writes: list[Write] = []
         self.open = 0
         self.done = Signal()
+        self.unmeasured: list[float] = []  # when it was started; one thread can pop that
         self._writer = writer
 
     def settle(self, write: Write, successors: list[Write]) -> None:
