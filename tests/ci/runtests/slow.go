@@ -22,6 +22,14 @@ var slowTests = []string{
 	"TestKillOfALeaderBehindOneForwardedPort",
 }
 
+// repeatingTests are in client/keeltest/cluster, and have a long subtest for each engine or seed. The stage unit runs
+// all of those. With the race detector, make test-slow runs only that of RocksDB or of the first seed.
+var repeatingTests = []string{
+	"TestJobsFollowTheCluster", "TestACopyFromAFeedEqualsTheState", "TestEveryRecordAppliesOnceAcrossSplitsAndMerges",
+	"TestBranchedStateFollowsTheCluster", "TestRangesAndTheirFeedMatchAModel", "TestRescaleUnderLoad",
+	"TestB38EmptyNullSeparatorsAfterRollbackAndRestore",
+}
+
 func exactly(tests []string) string { return "^(" + strings.Join(tests, "|") + ")$" }
 
 // leftOut matches the tests that this run leaves to the stage slow.

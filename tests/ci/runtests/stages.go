@@ -149,7 +149,12 @@ func runRace(ctx context.Context, r *runner) tally {
 			pkgs = slices.Delete(pkgs, i, i+1)
 		}
 	}
-	t := r.goTest(ctx, "race", slowestFirst(slowestFirst(pkgs, "engine/rocks"), "client/keeltest/cluster"), "-race", "-skip", ownStageTests)
+	skip := ownStageTests
+	if r.opts.plain() {
+		skip += "|" + exactly(repeatingTests) + "/^(mem|[1-9])$"
+	}
+	pkgs = slowestFirst(slowestFirst(pkgs, "engine/rocks"), "client/keeltest/cluster")
+	t := r.goTest(ctx, "race", pkgs, "-race", "-skip", skip)
 	if few != nil {
 		t.add(r.goTest(ctx, "race", few, "-race", "-run", "Concurrent"))
 	}
