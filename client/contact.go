@@ -105,7 +105,7 @@ func (c *Client) outage(text string) (causes []string) {
 		}
 		if (tried || i < len(c.endpoints) && c.mu.nodes[address] != nil) && !strings.Contains(text, address) {
 			if len(why) > sentenceBytes && strings.Contains(text, why) {
-				why = "as said before"
+				why = "the same cause"
 			}
 			causes = append(causes, address+": "+cmp.Or(why, noAnswer))
 		}

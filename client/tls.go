@@ -111,7 +111,7 @@ func turnedAway(e *Error) bool { return e.Code == codeIdentity || errors.Is(e, E
 // may lead to a node that the client trusts.
 func dialsFor(e *Error) int {
 	if e.distrusted {
-		return 4
+		return 10
 	}
 	return 1
 }

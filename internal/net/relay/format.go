@@ -10,6 +10,7 @@ import (
 	"net"
 	"strconv"
 	"strings"
+	"syscall"
 	"unicode"
 )
 
@@ -129,7 +130,11 @@ func readAnswer(from io.Reader) error {
 
 // Connect turns a new connection to any node's gRPC port into one to the given node. It closes nc if it fails.
 func Connect(ctx context.Context, nc net.Conn, node string) error {
-	return request{node: node}.send(ctx, nc)
+	err := request{node: node}.send(ctx, nc)
+	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
+		return fmt.Errorf("%w; check that it is a running node of release 5, below its --max-connections", err)
+	}
+	return err
 }
 
 func (r request) send(ctx context.Context, nc net.Conn) error {

@@ -96,6 +96,8 @@ class Link:
         if (why := node_detail(error)) is not None:
             return why
         why = transport_detail(error, str(self.path))
+        if self.path.via and why.reason == "unavailable":
+            why.hint = "check that both nodes run, and whether the endpoint's log asks for --max-connections"
         if self._tunnel and (cause := self._tunnel.failure) and why.reason == "unavailable":
             why.message, hint = f"{self.path}: {cause}", tls_hint(str(cause))
             # A call that had a connection may have left before the handshake that has failed.

@@ -14,7 +14,7 @@ from .v1.common_pb2 import OUTCOME_NOT_APPLIED, ErrorDetail
 # These are not marked retryable, but every request of this client is safe to repeat.
 _TRY_ANOTHER_NODE = ("outcome_unknown", "deadline", "closed", "disk_failed", "identity_mismatch")
 MAX_INTERNAL = 3  # attempts of a write that meet `internal`; the next node may fail at the same request
-_DIALS = 4  # failed handshakes at one address; a load balancer may lead to a trusted node the next time
+_DIALS = 10  # failed handshakes at one address; a load balancer may lead to a trusted node the next time
 _UNTRIED = refusal("deadline", "the timeout passed before the request could be sent; check the cluster's "
                    "status, or use a longer timeout")
 

@@ -19,7 +19,7 @@ final class Calls {
     /** How long a node may be silent about the topology before the next is asked as well. */
     private static final long STAGGER_MILLIS = 250;
     /** Failed handshakes at one address. A load balancer may lead to a trusted node the next time. */
-    private static final int DIALS = 4;
+    private static final int DIALS = 10;
 
     private final Loop loop;
     private final Connections connections;
