@@ -68,7 +68,7 @@ func TestPythonWheel(t *testing.T) {
 			// Both facades have batches. Single writes are routed in the blocking one, and streamed in asyncio.
 			facade, result := "aio", " 0 failed, 0 skipped"
 			if libraries == "debian" {
-				facade, result = "blocking", " 0 failed, 1 skipped" // the metrics need the extra
+				facade, result = "blocking", " 0 failed, 2 skipped" // the two scenarios of metrics need the extra
 			}
 			suite := exec.CommandContext(t.Context(), "go", "run", "../../client/internal/protocolsuite", "-parallel=8",
 				debianPython, "-B", "../../clients/python/tests/protocol_driver.py", facade)
