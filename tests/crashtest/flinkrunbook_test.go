@@ -167,7 +167,23 @@ func TestFlinkJobsSurviveTheDisastersOfTheRunbook(t *testing.T) {
 	noError(t, os.RemoveAll(filepath.Join(f.home, "checkpoints")))
 	r.follow("All disks are lost", "NODES="+o.fleet.Members(), "OLD_CLUSTER="+status.Cluster)
 	r.resumeJobs(1)
+	if !testing.Short() {
+		r.rollBackAndLoseMostNodes()
+	}
 
+	r.feed.finish()
+	r.feed.judge()
+	got := current.run(t, "flights", "--endpoints", r.endpoints[0], "--keyspace", "flights",
+		"--input", flightsData+"flights-20k.csv", "--report", filepath.Join(goJob.dir, "report.csv"))
+	if got.code != 0 {
+		t.Fatalf("the restarted Go job: exit %d\n%s", got.code, got.stderr)
+	}
+	goJob.checkReport()
+}
+
+func (r *runbook) rollBackAndLoseMostNodes() {
+	t, o := r.t, r.operator
+	var backup struct{ Number int }
 	o.decode("checkpoint create", &backup)
 	r.awaitPoints()
 	r.stopJobs()
@@ -191,13 +207,4 @@ func TestFlinkJobsSurviveTheDisastersOfTheRunbook(t *testing.T) {
 	r.stopJobs()
 	r.follow("Most nodes are lost")
 	r.resumeJobs(2)
-
-	r.feed.finish()
-	r.feed.judge()
-	got := current.run(t, "flights", "--endpoints", r.endpoints[0], "--keyspace", "flights",
-		"--input", flightsData+"flights-20k.csv", "--report", filepath.Join(goJob.dir, "report.csv"))
-	if got.code != 0 {
-		t.Fatalf("the restarted Go job: exit %d\n%s", got.code, got.stderr)
-	}
-	goJob.checkReport()
 }

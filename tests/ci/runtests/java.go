@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"slices"
 )
@@ -32,7 +33,8 @@ func runSlowJava(ctx context.Context, r *runner) tally {
 }
 
 func runFlink(ctx context.Context, r *runner) tally {
-	return r.goTest(ctx, "flink", []string{"./tests/crashtest"}, "-count=1", "-run", flinkTests)
+	return r.goTest(ctx, "flink", []string{"./tests/crashtest"}, "-count=1", "-run", flinkTests,
+		fmt.Sprint("-short=", r.opts.plain()))
 }
 
 func runFlinkDemo(ctx context.Context, r *runner) tally {
