@@ -42,8 +42,8 @@ To undo a revocation, remove its line and copy the file again.`,
 				a.prose("note: %s has no certificate directory %q; check the spelling", dir, name)
 			}
 			file := filepath.Join(dir, certs.RevokedFile)
-			a.prose("Nothing is refused until you copy %s into the certificate directory of every node and client.",
-				file)
+			a.prose("Nothing is refused until you copy %s into the certificate directory of every node. "+
+				"If you revoked a node, the clients need the file too.", file)
 			return a.printDone("Revocation", record{{Name: "revoked", Value: entry}, {Name: "file", Value: file}})
 		},
 	}
