@@ -112,7 +112,7 @@ func WithOneSession() Option { return func(o *options) { o.oneSession = true } }
 func WithAttemptTimeout(d time.Duration) Option { return func(o *options) { o.attemptTimeout = d } }
 
 // WithCallTimeout bounds calls whose context has no deadline. Default none.
-// It does not bound waits for an event: Ready, watches, ProcessingTimers.Due, and waits for a checkpoint.
+// It does not bound waits for an event: Ready, watches, ProcessingTimers.Due, and those of a Participant.
 func WithCallTimeout(d time.Duration) Option { return func(o *options) { o.callTimeout = d } }
 
 // WithBackoff bounds the pause between attempts, which doubles from min to max
