@@ -163,6 +163,7 @@ func (c *Client) cut(b *Batch) ([]*part, error) {
 		p.bytes += len(pre.pb.Key) + len(pre.pb.UserKey) + len(pre.pb.Value) + len(pre.pb.GetNamespace().GetValue())
 		p.content.Preconditions = append(p.content.Preconditions, pre.pb)
 	}
+	var copies []keelstatepb.Mutation // by ordinal, in one allocation
 	for i := range b.mutations {
 		m := &b.mutations[i]
 		if m.pb == nil && b.claim != nil {
@@ -173,7 +174,14 @@ func (c *Client) cut(b *Batch) ([]*part, error) {
 			return nil, err
 		}
 		p.bytes += m.bytes
-		p.content.Mutations = append(p.content.Mutations, ordinal(m.pb, uint32(i)))
+		placed := m.pb
+		if placed.Ordinal != uint32(i) { // a mutation may be used twice, so it is not changed
+			if copies == nil {
+				copies = make([]keelstatepb.Mutation, len(b.mutations))
+			}
+			placed = copyMutationTo(&copies[i], m.pb, uint32(i))
+		}
+		p.content.Mutations = append(p.content.Mutations, placed)
 	}
 	if len(parts) > 1 && (b.atomic || len(b.preconditions) > 0) {
 		return nil, invalid("batch", fmt.Sprintf("it is atomic but its keys belong to %d shards; keys of one key group always share a shard", len(parts)))
@@ -189,18 +197,16 @@ func (c *Client) cut(b *Batch) ([]*part, error) {
 	return parts, nil
 }
 
-// ordinal returns m under a position; a mutation that is used twice is copied.
-func ordinal(m *keelstatepb.Mutation, i uint32) *keelstatepb.Mutation {
-	if i == m.Ordinal {
-		return m
-	}
-	return copyMutation(m, i)
+func copyMutation(m *keelstatepb.Mutation, i uint32) *keelstatepb.Mutation {
+	return copyMutationTo(new(keelstatepb.Mutation), m, i)
 }
 
-func copyMutation(m *keelstatepb.Mutation, i uint32) *keelstatepb.Mutation {
-	return &keelstatepb.Mutation{Ordinal: i, State: m.State, Op: m.Op, Key: m.Key, Namespace: m.Namespace, Value: m.Value,
-		Elements: m.Elements, Entries: m.Entries, Sources: m.Sources, NullElements: m.NullElements, EventTimeMs: m.EventTimeMs, Records: m.Records, Branch: m.Branch,
-		Follows: m.Follows, Position: m.Position, KeyGroup: m.KeyGroup, KeyRange: m.KeyRange, Count: m.Count, TimeMs: m.TimeMs, Version: m.Version}
+func copyMutationTo(to, m *keelstatepb.Mutation, i uint32) *keelstatepb.Mutation {
+	*to = keelstatepb.Mutation{Ordinal: i, State: m.State, Op: m.Op, Key: m.Key, Namespace: m.Namespace,
+		Value: m.Value, Elements: m.Elements, Entries: m.Entries, Sources: m.Sources, NullElements: m.NullElements,
+		EventTimeMs: m.EventTimeMs, Records: m.Records, Branch: m.Branch, Follows: m.Follows, Position: m.Position,
+		KeyGroup: m.KeyGroup, KeyRange: m.KeyRange, Count: m.Count, TimeMs: m.TimeMs, Version: m.Version}
+	return to
 }
 
 // beginBare sends a write without a session: again only while no attempt can
