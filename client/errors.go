@@ -171,6 +171,9 @@ func fromDetail(d *keelstatepb.ErrorDetail) *Error {
 	if e.Code == base.ErrTooLarge.Reason && e.Hint == "" {
 		e.Hint = limitOf(e.Field)
 	}
+	if e.Code == base.ErrUnauthenticated.Reason {
+		e.Hint = withCertsOption(e.Hint)
+	}
 	switch d.GetOutcome() {
 	case keelstatepb.Outcome_OUTCOME_NOT_APPLIED:
 		e.Outcome = OutcomeNotApplied

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"strings"
 	"sync/atomic"
 
 	"google.golang.org/grpc"
@@ -91,11 +92,17 @@ func (c *nodeCredentials) stream(ctx context.Context, d *grpc.StreamDesc, conn *
 func (c *nodeCredentials) explain(err error) error {
 	unsent, ok := errors.AsType[*unsentError](err)
 	if cause := c.untrusted.Load(); ok && cause != nil {
-		own := newError(ErrUnauthenticated, OutcomeNotApplied, "the client refuses the node: "+cause.Error())
+		hint := "the client refuses the node: " + withCertsOption(cause.Error())
+		own := newError(ErrUnauthenticated, OutcomeNotApplied, hint)
 		own.distrusted = true
 		return &unsentError{own: own, status: unsent.status}
 	}
 	return err
+}
+
+// withCertsOption names this package's option in a remedy that has the flag of keelctl and the node.
+func withCertsOption(remedy string) string {
+	return strings.Replace(remedy, "--certs-dir", "--certs-dir (in Go, WithCertsDir)", 1)
 }
 
 // denied reports a refusal because of a certificate or its roles.

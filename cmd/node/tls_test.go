@@ -25,7 +25,7 @@ import (
 func TestClientNamesCertificateProblems(t *testing.T) {
 	n, ctx := startSecureNode(t), testContext(t)
 	for _, tc := range []struct{ dir, host, want string }{
-		{"", "127.0.0.1", "--certs-dir"},
+		{"", "127.0.0.1", "--certs-dir (in Go, WithCertsDir)"},
 		{n.path("absent"), "127.0.0.1", "keelctl certs client"},
 		{n.path("expired"), "127.0.0.1", "expired at"},
 		{n.path("foreign"), "127.0.0.1", "unknown CA"},

@@ -159,6 +159,7 @@ class SecurityTest {
         try (KeelClient plain = Support.connect(cluster);
                 KeelClient secure = Support.builder(LocalCluster.shared().endpoints()).tls(good).build()) {
             fails("unauthenticated", "requires TLS", declare(plain, "any"));
+            fails("unauthenticated", "Builder.tls", declare(plain, "any"));
             fails("unauthenticated", "does not use TLS", declare(secure, "any"));
         }
 

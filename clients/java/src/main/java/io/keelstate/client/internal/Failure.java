@@ -68,6 +68,9 @@ record Failure(String reason, Outcome outcome, boolean retryable, String field, 
         String hint = detail.getHint().isEmpty() ? remedy(detail.getReason()) : detail.getHint();
         String text = detail.getMessage() + (detail.getMessage().contains(hint) ? "" : "; " + hint)
                 + " (at " + way + ")";
+        if (detail.getReason().equals("unauthenticated")) {
+            text = text.replace("--certs-dir", "the client's TLS directory (Builder.tls)");
+        }
         return new Failure(detail.getReason(), outcome, detail.getRetryable(), detail.getField(), text, detail.getLeaderHint(),
                 detail.getRetryAfterMs());
     }
