@@ -282,7 +282,7 @@ func readPrecondition(r *reader) state.Precondition {
 	}
 	switch p.Kind {
 	case state.PreAbsent, state.PrePresent, state.PreNull:
-	case state.PreEqual:
+	case state.PreEqual, state.PreUnchanged:
 		p.Bytes = r.bytes("bytes")
 	case state.PreVersion:
 		p.Version = r.uvarint("version")
@@ -313,7 +313,7 @@ func (c *Command) readMutation(r *reader, m *Mutation) {
 	switch m.Op {
 	case state.OpClear, state.OpWatermark, state.OpAdvance:
 	case state.OpValuePut, state.OpMergeAccumulator, state.OpListDropFirst, state.OpListKeepLast,
-		state.OpTimerSet, state.OpTimerDelete, state.OpTimerConsume, state.OpAcquire, state.OpFeedTrim:
+		state.OpTimerSet, state.OpTimerDelete, state.OpTimerConsume, state.OpAcquire, state.OpFeedTrim, state.OpSpan:
 		m.Value = r.bytes("value")
 	case state.OpJoin, state.OpJoinHashed:
 		m.Value = r.bytes("ticket")

@@ -232,7 +232,7 @@ func appendPrecondition(dst []byte, p *state.Precondition) ([]byte, error) {
 	}
 	switch p.Kind {
 	case state.PreAbsent, state.PrePresent, state.PreNull:
-	case state.PreEqual:
+	case state.PreEqual, state.PreUnchanged:
 		dst = appendBytes(dst, p.Bytes)
 	case state.PreVersion:
 		dst = binary.AppendUvarint(dst, p.Version)
@@ -259,7 +259,7 @@ func appendMutation(dst []byte, m *state.Mutation) ([]byte, error) {
 	switch m.Op {
 	case state.OpClear, state.OpWatermark, state.OpAdvance:
 	case state.OpValuePut, state.OpMergeAccumulator, state.OpListDropFirst, state.OpListKeepLast,
-		state.OpTimerSet, state.OpTimerDelete, state.OpTimerConsume, state.OpAcquire, state.OpFeedTrim:
+		state.OpTimerSet, state.OpTimerDelete, state.OpTimerConsume, state.OpAcquire, state.OpFeedTrim, state.OpSpan:
 		dst = appendBytes(dst, m.Value)
 	case state.OpJoin, state.OpJoinHashed:
 		dst = appendBytes(dst, m.Value)

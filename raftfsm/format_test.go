@@ -75,7 +75,14 @@ func samples(t failer) []sample {
 		state.Mutation{State: 7, Op: state.OpAdvance, Group: 3})
 	owned.Ownership = owner.Claim{Job: 7, Worker: 0x0102030405060708, Token: 4, Step: 300, Positions: [][]byte{[]byte("p"), {}}}
 	owned.Mutations[1].Follows, owned.Mutations[1].Position = 299, 1
+	span := owner.Span{Partition: "p-3", Lo: 2, Hi: 4, Stamp: 6, Next: 300}
+	spanned := request(
+		state.Mutation{State: 7, Op: state.OpSpan, Group: 2, Value: state.SpanValue(5, span.Append(nil))},
+		state.Mutation{State: 8, Op: state.OpTimerSet, Key: []byte("k"), Value: state.PartitionTimerValue(1<<41, 3)})
+	spanned.Preconditions = []state.Precondition{
+		{State: listID, Kind: state.PreUnchanged, Key: []byte("k"), Bytes: []byte("\x01digest..\x01\x01\x01\x02")}}
 	return []sample{
+		{"write-span", encodeWrite(t, 1, 2, spanned)},
 		{"write-owned", encodeWrite(t, 1, 2, owned)},
 		{"write-feed-trim", encodeWrite(t, 1, 2, request(state.Mutation{State: 9, Op: state.OpFeedTrim, Group: 3, Value: []byte{0, 0, 0, 0, 0, 0, 1, 2}}))},
 		{"init", raftfsm.AppendInit(nil, raftfsm.Init{Group: 3, Range: keygroup.Range{Lo: 16, Hi: 300}, M: 1024, Epoch: 5, Birth: ^base.Birth(0), Incarnation: 2, Sequence: 77, ClockMs: 1 << 41})},

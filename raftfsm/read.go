@@ -343,6 +343,9 @@ func (v *ReadView) resolve(q *state.Query) (*state.Declaration, error) {
 	if q.Branch != nil {
 		q.Branch.Incarnation = uint64(v.Incarnation)
 	}
+	if q.Tentative != nil {
+		q.Tentative.ClockMs = v.ClockMs
+	}
 	if q.Groups != nil {
 		q.Groups.At = v.instant(q.State)
 	}

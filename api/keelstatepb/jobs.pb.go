@@ -326,7 +326,8 @@ type Timer struct {
 	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	Namespace     []byte                 `protobuf:"bytes,3,opt,name=namespace,proto3,oneof" json:"namespace,omitempty"` // absent = the void namespace
 	TimeMs        uint64                 `protobuf:"varint,4,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
-	Version       uint64                 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"` // changes whenever the timer is set again
+	Version       uint64                 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`     // changes whenever the timer is set again
+	Partition     uint32                 `protobuf:"varint,6,opt,name=partition,proto3" json:"partition,omitempty"` // that it was last set with
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -392,6 +393,13 @@ func (x *Timer) GetTimeMs() uint64 {
 func (x *Timer) GetVersion() uint64 {
 	if x != nil {
 		return x.Version
+	}
+	return 0
+}
+
+func (x *Timer) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
 	}
 	return 0
 }
@@ -674,13 +682,14 @@ const file_keelstate_v1_jobs_proto_rawDesc = "" +
 	"\x05label\x18\x06 \x01(\tR\x05label\x12\x1f\n" +
 	"\vacquired_ms\x18\a \x01(\x04R\n" +
 	"acquiredMs\x12!\n" +
-	"\fcommitted_ms\x18\b \x01(\x04R\vcommittedMs\"\x9a\x01\n" +
+	"\fcommitted_ms\x18\b \x01(\x04R\vcommittedMs\"\xb8\x01\n" +
 	"\x05Timer\x12\x1b\n" +
 	"\tkey_group\x18\x01 \x01(\rR\bkeyGroup\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12!\n" +
 	"\tnamespace\x18\x03 \x01(\fH\x00R\tnamespace\x88\x01\x01\x12\x17\n" +
 	"\atime_ms\x18\x04 \x01(\x04R\x06timeMs\x12\x18\n" +
-	"\aversion\x18\x05 \x01(\x04R\aversionB\f\n" +
+	"\aversion\x18\x05 \x01(\x04R\aversion\x12\x1c\n" +
+	"\tpartition\x18\x06 \x01(\rR\tpartitionB\f\n" +
 	"\n" +
 	"_namespace\"\x8e\x01\n" +
 	"\fFeedPosition\x12\x1d\n" +

@@ -74,6 +74,10 @@ const (
 	MutationOp_MUTATION_OP_ADVANCE MutationOp = 25
 	// Creates a mark with the contents of another one. It needs cluster version 5.
 	MutationOp_MUTATION_OP_BRANCH_COPY MutationOp = 26
+	// Stores value, a span of a job that begins at key_group (docs/formats/ownership.md). Unless
+	// the span that it replaces has the stamp in version, or there is none and that is 0, the
+	// request is refused with fenced. It needs cluster version 5.
+	MutationOp_MUTATION_OP_SPAN MutationOp = 27
 )
 
 // Enum value maps for MutationOp.
@@ -106,6 +110,7 @@ var (
 		24: "MUTATION_OP_ACQUIRE",
 		25: "MUTATION_OP_ADVANCE",
 		26: "MUTATION_OP_BRANCH_COPY",
+		27: "MUTATION_OP_SPAN",
 	}
 	MutationOp_value = map[string]int32{
 		"MUTATION_OP_UNSPECIFIED":       0,
@@ -135,6 +140,7 @@ var (
 		"MUTATION_OP_ACQUIRE":           24,
 		"MUTATION_OP_ADVANCE":           25,
 		"MUTATION_OP_BRANCH_COPY":       26,
+		"MUTATION_OP_SPAN":              27,
 	}
 )
 
@@ -174,6 +180,9 @@ const (
 	PreconditionKind_PRECONDITION_KIND_EQUAL       PreconditionKind = 3
 	PreconditionKind_PRECONDITION_KIND_VERSION     PreconditionKind = 4
 	PreconditionKind_PRECONDITION_KIND_NULL        PreconditionKind = 5
+	// value is an Answer.read_set of the state and key, and nothing in it has been written or has
+	// expired since. It has no namespace or user key, and needs cluster version 5.
+	PreconditionKind_PRECONDITION_KIND_UNCHANGED PreconditionKind = 6
 )
 
 // Enum value maps for PreconditionKind.
@@ -185,6 +194,7 @@ var (
 		3: "PRECONDITION_KIND_EQUAL",
 		4: "PRECONDITION_KIND_VERSION",
 		5: "PRECONDITION_KIND_NULL",
+		6: "PRECONDITION_KIND_UNCHANGED",
 	}
 	PreconditionKind_value = map[string]int32{
 		"PRECONDITION_KIND_UNSPECIFIED": 0,
@@ -193,6 +203,7 @@ var (
 		"PRECONDITION_KIND_EQUAL":       3,
 		"PRECONDITION_KIND_VERSION":     4,
 		"PRECONDITION_KIND_NULL":        5,
+		"PRECONDITION_KIND_UNCHANGED":   6,
 	}
 )
 
@@ -251,6 +262,12 @@ const (
 	QueryKind_QUERY_KIND_CHANGES QueryKind = 11
 	// The shard's watermark of a state with a TTL in event time, in Answer.event_time_ms.
 	QueryKind_QUERY_KIND_WATERMARK QueryKind = 12
+	// The next two have key_groups too, and need nodes that support cluster version 5. To continue,
+	// ask for the key groups after Answer.key_groups, which may be empty, with Answer.next as the cursor.
+	// The spans of a job, in Answer.elements.
+	QueryKind_QUERY_KIND_SPANS QueryKind = 13
+	// The due timers of timer_share, by key group and time. A page may be empty before the last one.
+	QueryKind_QUERY_KIND_SWEEP_TIMERS QueryKind = 14
 )
 
 // Enum value maps for QueryKind.
@@ -269,6 +286,8 @@ var (
 		10: "QUERY_KIND_DUE_TIMERS",
 		11: "QUERY_KIND_CHANGES",
 		12: "QUERY_KIND_WATERMARK",
+		13: "QUERY_KIND_SPANS",
+		14: "QUERY_KIND_SWEEP_TIMERS",
 	}
 	QueryKind_value = map[string]int32{
 		"QUERY_KIND_UNSPECIFIED":  0,
@@ -284,6 +303,8 @@ var (
 		"QUERY_KIND_DUE_TIMERS":   10,
 		"QUERY_KIND_CHANGES":      11,
 		"QUERY_KIND_WATERMARK":    12,
+		"QUERY_KIND_SPANS":        13,
+		"QUERY_KIND_SWEEP_TIMERS": 14,
 	}
 )
 
@@ -1007,11 +1028,12 @@ type Mutation struct {
 	Branch        *BranchCall            `protobuf:"bytes,13,opt,name=branch,proto3" json:"branch,omitempty"`
 	Follows       uint64                 `protobuf:"varint,14,opt,name=follows,proto3" json:"follows,omitempty"`                         // with ownership: the step that the key group must be at
 	Position      uint32                 `protobuf:"varint,15,opt,name=position,proto3" json:"position,omitempty"`                       // with ownership: an index in its positions; a group's last one counts
-	KeyGroup      *uint32                `protobuf:"varint,16,opt,name=key_group,json=keyGroup,proto3,oneof" json:"key_group,omitempty"` // ACQUIRE and ADVANCE, in place of key
+	KeyGroup      *uint32                `protobuf:"varint,16,opt,name=key_group,json=keyGroup,proto3,oneof" json:"key_group,omitempty"` // ACQUIRE, ADVANCE and SPAN, in place of key
 	KeyRange      *KeyRange              `protobuf:"bytes,17,opt,name=key_range,json=keyRange,proto3" json:"key_range,omitempty"`        // MAP_REMOVE_RANGE
 	Count         uint32                 `protobuf:"varint,18,opt,name=count,proto3" json:"count,omitempty"`                             // LIST_DROP_FIRST and LIST_KEEP_LAST, at most 100,000
 	TimeMs        *uint64                `protobuf:"varint,19,opt,name=time_ms,json=timeMs,proto3,oneof" json:"time_ms,omitempty"`       // TIMER_*
-	Version       uint64                 `protobuf:"varint,20,opt,name=version,proto3" json:"version,omitempty"`                         // TIMER_CONSUME; 0 = any
+	Version       uint64                 `protobuf:"varint,20,opt,name=version,proto3" json:"version,omitempty"`                         // TIMER_CONSUME, where 0 = any, and SPAN
+	Partition     uint32                 `protobuf:"varint,21,opt,name=partition,proto3" json:"partition,omitempty"`                     // TIMER_SET: see TimerShare. Above 0 it needs cluster version 5.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1182,6 +1204,13 @@ func (x *Mutation) GetTimeMs() uint64 {
 func (x *Mutation) GetVersion() uint64 {
 	if x != nil {
 		return x.Version
+	}
+	return 0
+}
+
+func (x *Mutation) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
 	}
 	return 0
 }
@@ -1659,6 +1688,106 @@ func (x *WriteResults) GetResults() []*WriteResult {
 	return nil
 }
 
+// Tentative makes a query answer as if mutations of its state and key had been applied, which
+// they are not. The answer has a read_set, unless the node does not support cluster version 5
+// and has ignored them.
+type Tentative struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Mutations     []*Mutation            `protobuf:"bytes,1,rep,name=mutations,proto3" json:"mutations,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Tentative) Reset() {
+	*x = Tentative{}
+	mi := &file_keelstate_v1_state_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Tentative) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Tentative) ProtoMessage() {}
+
+func (x *Tentative) ProtoReflect() protoreflect.Message {
+	mi := &file_keelstate_v1_state_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Tentative.ProtoReflect.Descriptor instead.
+func (*Tentative) Descriptor() ([]byte, []int) {
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *Tentative) GetMutations() []*Mutation {
+	if x != nil {
+		return x.Mutations
+	}
+	return nil
+}
+
+// TimerShare selects the timers whose partition, modulo of, is among partitions.
+type TimerShare struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Partitions    []uint32               `protobuf:"varint,1,rep,packed,name=partitions,proto3" json:"partitions,omitempty"` // ascending
+	Of            uint32                 `protobuf:"varint,2,opt,name=of,proto3" json:"of,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TimerShare) Reset() {
+	*x = TimerShare{}
+	mi := &file_keelstate_v1_state_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TimerShare) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TimerShare) ProtoMessage() {}
+
+func (x *TimerShare) ProtoReflect() protoreflect.Message {
+	mi := &file_keelstate_v1_state_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TimerShare.ProtoReflect.Descriptor instead.
+func (*TimerShare) Descriptor() ([]byte, []int) {
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *TimerShare) GetPartitions() []uint32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+func (x *TimerShare) GetOf() uint32 {
+	if x != nil {
+		return x.Of
+	}
+	return 0
+}
+
 type Query struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	State         uint32                 `protobuf:"varint,1,opt,name=state,proto3" json:"state,omitempty"`
@@ -1677,13 +1806,15 @@ type Query struct {
 	WatermarkMs   *uint64                `protobuf:"varint,14,opt,name=watermark_ms,json=watermarkMs,proto3,oneof" json:"watermark_ms,omitempty"` // DUE_TIMERS in event time: those at or before it are due
 	FeedStart     FeedStart              `protobuf:"varint,15,opt,name=feed_start,json=feedStart,proto3,enum=keelstate.v1.FeedStart" json:"feed_start,omitempty"`
 	FeedPosition  *FeedPosition          `protobuf:"bytes,16,opt,name=feed_position,json=feedPosition,proto3" json:"feed_position,omitempty"` // its runs cover key_groups
+	Tentative     *Tentative             `protobuf:"bytes,17,opt,name=tentative,proto3" json:"tentative,omitempty"`
+	TimerShare    *TimerShare            `protobuf:"bytes,18,opt,name=timer_share,json=timerShare,proto3" json:"timer_share,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Query) Reset() {
 	*x = Query{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[16]
+	mi := &file_keelstate_v1_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1695,7 +1826,7 @@ func (x *Query) String() string {
 func (*Query) ProtoMessage() {}
 
 func (x *Query) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[16]
+	mi := &file_keelstate_v1_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1708,7 +1839,7 @@ func (x *Query) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Query.ProtoReflect.Descriptor instead.
 func (*Query) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{16}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Query) GetState() uint32 {
@@ -1823,6 +1954,20 @@ func (x *Query) GetFeedPosition() *FeedPosition {
 	return nil
 }
 
+func (x *Query) GetTentative() *Tentative {
+	if x != nil {
+		return x.Tentative
+	}
+	return nil
+}
+
+func (x *Query) GetTimerShare() *TimerShare {
+	if x != nil {
+		return x.TimerShare
+	}
+	return nil
+}
+
 type Answer struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Found    bool                   `protobuf:"varint,1,opt,name=found,proto3" json:"found,omitempty"`
@@ -1842,13 +1987,14 @@ type Answer struct {
 	Changes       []*Change     `protobuf:"bytes,13,rep,name=changes,proto3" json:"changes,omitempty"`
 	FeedPosition  *FeedPosition `protobuf:"bytes,14,opt,name=feed_position,json=feedPosition,proto3" json:"feed_position,omitempty"` // after the changes, for key_groups
 	More          bool          `protobuf:"varint,15,opt,name=more,proto3" json:"more,omitempty"`                                    // DUE_TIMERS and CHANGES: the page did not hold everything
+	ReadSet       []byte        `protobuf:"bytes,16,opt,name=read_set,json=readSet,proto3" json:"read_set,omitempty"`                // see Tentative and PRECONDITION_KIND_UNCHANGED
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Answer) Reset() {
 	*x = Answer{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[17]
+	mi := &file_keelstate_v1_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1860,7 +2006,7 @@ func (x *Answer) String() string {
 func (*Answer) ProtoMessage() {}
 
 func (x *Answer) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[17]
+	mi := &file_keelstate_v1_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1873,7 +2019,7 @@ func (x *Answer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Answer.ProtoReflect.Descriptor instead.
 func (*Answer) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{17}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Answer) GetFound() bool {
@@ -1981,6 +2127,13 @@ func (x *Answer) GetMore() bool {
 	return false
 }
 
+func (x *Answer) GetReadSet() []byte {
+	if x != nil {
+		return x.ReadSet
+	}
+	return nil
+}
+
 type ReadRequest struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Tag              uint64                 `protobuf:"varint,1,opt,name=tag,proto3" json:"tag,omitempty"`
@@ -2002,7 +2155,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[18]
+	mi := &file_keelstate_v1_state_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2014,7 +2167,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[18]
+	mi := &file_keelstate_v1_state_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2027,7 +2180,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{18}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ReadRequest) GetTag() uint64 {
@@ -2115,7 +2268,7 @@ type ReplicaRead struct {
 
 func (x *ReplicaRead) Reset() {
 	*x = ReplicaRead{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[19]
+	mi := &file_keelstate_v1_state_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2127,7 +2280,7 @@ func (x *ReplicaRead) String() string {
 func (*ReplicaRead) ProtoMessage() {}
 
 func (x *ReplicaRead) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[19]
+	mi := &file_keelstate_v1_state_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2140,7 +2293,7 @@ func (x *ReplicaRead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaRead.ProtoReflect.Descriptor instead.
 func (*ReplicaRead) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{19}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ReplicaRead) GetBound() isReplicaRead_Bound {
@@ -2198,7 +2351,7 @@ type ReadResult struct {
 
 func (x *ReadResult) Reset() {
 	*x = ReadResult{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[20]
+	mi := &file_keelstate_v1_state_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2210,7 +2363,7 @@ func (x *ReadResult) String() string {
 func (*ReadResult) ProtoMessage() {}
 
 func (x *ReadResult) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[20]
+	mi := &file_keelstate_v1_state_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2223,7 +2376,7 @@ func (x *ReadResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResult.ProtoReflect.Descriptor instead.
 func (*ReadResult) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{20}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ReadResult) GetTag() uint64 {
@@ -2263,7 +2416,7 @@ type ReadBatch struct {
 
 func (x *ReadBatch) Reset() {
 	*x = ReadBatch{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[21]
+	mi := &file_keelstate_v1_state_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2275,7 +2428,7 @@ func (x *ReadBatch) String() string {
 func (*ReadBatch) ProtoMessage() {}
 
 func (x *ReadBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[21]
+	mi := &file_keelstate_v1_state_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2288,7 +2441,7 @@ func (x *ReadBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadBatch.ProtoReflect.Descriptor instead.
 func (*ReadBatch) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{21}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ReadBatch) GetRequests() []*ReadRequest {
@@ -2307,7 +2460,7 @@ type ReadResults struct {
 
 func (x *ReadResults) Reset() {
 	*x = ReadResults{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[22]
+	mi := &file_keelstate_v1_state_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2319,7 +2472,7 @@ func (x *ReadResults) String() string {
 func (*ReadResults) ProtoMessage() {}
 
 func (x *ReadResults) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[22]
+	mi := &file_keelstate_v1_state_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2332,7 +2485,7 @@ func (x *ReadResults) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResults.ProtoReflect.Descriptor instead.
 func (*ReadResults) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{22}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ReadResults) GetResults() []*ReadResult {
@@ -2378,7 +2531,7 @@ type ScanRequest struct {
 
 func (x *ScanRequest) Reset() {
 	*x = ScanRequest{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[23]
+	mi := &file_keelstate_v1_state_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2390,7 +2543,7 @@ func (x *ScanRequest) String() string {
 func (*ScanRequest) ProtoMessage() {}
 
 func (x *ScanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[23]
+	mi := &file_keelstate_v1_state_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2403,7 +2556,7 @@ func (x *ScanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanRequest.ProtoReflect.Descriptor instead.
 func (*ScanRequest) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{23}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ScanRequest) GetShard() uint64 {
@@ -2574,7 +2727,7 @@ type ScanItem struct {
 
 func (x *ScanItem) Reset() {
 	*x = ScanItem{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[24]
+	mi := &file_keelstate_v1_state_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2586,7 +2739,7 @@ func (x *ScanItem) String() string {
 func (*ScanItem) ProtoMessage() {}
 
 func (x *ScanItem) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[24]
+	mi := &file_keelstate_v1_state_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2599,7 +2752,7 @@ func (x *ScanItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanItem.ProtoReflect.Descriptor instead.
 func (*ScanItem) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{24}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ScanItem) GetGroup() uint32 {
@@ -2655,7 +2808,7 @@ type ScanPage struct {
 
 func (x *ScanPage) Reset() {
 	*x = ScanPage{}
-	mi := &file_keelstate_v1_state_proto_msgTypes[25]
+	mi := &file_keelstate_v1_state_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2667,7 +2820,7 @@ func (x *ScanPage) String() string {
 func (*ScanPage) ProtoMessage() {}
 
 func (x *ScanPage) ProtoReflect() protoreflect.Message {
-	mi := &file_keelstate_v1_state_proto_msgTypes[25]
+	mi := &file_keelstate_v1_state_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2680,7 +2833,7 @@ func (x *ScanPage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanPage.ProtoReflect.Descriptor instead.
 func (*ScanPage) Descriptor() ([]byte, []int) {
-	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{25}
+	return file_keelstate_v1_state_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ScanPage) GetItems() []*ScanItem {
@@ -2765,7 +2918,7 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\buser_key\x18\x01 \x01(\fR\auserKey\x12\x12\n" +
 	"\x04null\x18\x02 \x01(\bR\x04null\x12\x14\n" +
 	"\x05value\x18\x03 \x01(\fR\x05value\x12\x18\n" +
-	"\aversion\x18\x04 \x01(\x04R\aversion\"\x82\x06\n" +
+	"\aversion\x18\x04 \x01(\x04R\aversion\"\xa0\x06\n" +
 	"\bMutation\x12\x18\n" +
 	"\aordinal\x18\x01 \x01(\rR\aordinal\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\rR\x05state\x12(\n" +
@@ -2787,7 +2940,8 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\tkey_range\x18\x11 \x01(\v2\x16.keelstate.v1.KeyRangeR\bkeyRange\x12\x14\n" +
 	"\x05count\x18\x12 \x01(\rR\x05count\x12\x1c\n" +
 	"\atime_ms\x18\x13 \x01(\x04H\x02R\x06timeMs\x88\x01\x01\x12\x18\n" +
-	"\aversion\x18\x14 \x01(\x04R\aversionB\x10\n" +
+	"\aversion\x18\x14 \x01(\x04R\aversion\x12\x1c\n" +
+	"\tpartition\x18\x15 \x01(\rR\tpartitionB\x10\n" +
 	"\x0e_event_time_msB\f\n" +
 	"\n" +
 	"_key_groupB\n" +
@@ -2832,7 +2986,15 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"WriteBatch\x126\n" +
 	"\brequests\x18\x01 \x03(\v2\x1a.keelstate.v1.WriteRequestR\brequests\"C\n" +
 	"\fWriteResults\x123\n" +
-	"\aresults\x18\x01 \x03(\v2\x19.keelstate.v1.WriteResultR\aresults\"\x80\x05\n" +
+	"\aresults\x18\x01 \x03(\v2\x19.keelstate.v1.WriteResultR\aresults\"A\n" +
+	"\tTentative\x124\n" +
+	"\tmutations\x18\x01 \x03(\v2\x16.keelstate.v1.MutationR\tmutations\"<\n" +
+	"\n" +
+	"TimerShare\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\x01 \x03(\rR\n" +
+	"partitions\x12\x0e\n" +
+	"\x02of\x18\x02 \x01(\rR\x02of\"\xf2\x05\n" +
 	"\x05Query\x12\x14\n" +
 	"\x05state\x18\x01 \x01(\rR\x05state\x12+\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x17.keelstate.v1.QueryKindR\x04kind\x12\x10\n" +
@@ -2853,8 +3015,11 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\fwatermark_ms\x18\x0e \x01(\x04H\x00R\vwatermarkMs\x88\x01\x01\x126\n" +
 	"\n" +
 	"feed_start\x18\x0f \x01(\x0e2\x17.keelstate.v1.FeedStartR\tfeedStart\x12?\n" +
-	"\rfeed_position\x18\x10 \x01(\v2\x1a.keelstate.v1.FeedPositionR\ffeedPositionB\x0f\n" +
-	"\r_watermark_ms\"\xc8\x04\n" +
+	"\rfeed_position\x18\x10 \x01(\v2\x1a.keelstate.v1.FeedPositionR\ffeedPosition\x125\n" +
+	"\ttentative\x18\x11 \x01(\v2\x17.keelstate.v1.TentativeR\ttentative\x129\n" +
+	"\vtimer_share\x18\x12 \x01(\v2\x18.keelstate.v1.TimerShareR\n" +
+	"timerShareB\x0f\n" +
+	"\r_watermark_ms\"\xe3\x04\n" +
 	"\x06Answer\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12\x12\n" +
 	"\x04null\x18\x02 \x01(\bR\x04null\x12\x14\n" +
@@ -2872,7 +3037,8 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\x06timers\x18\f \x03(\v2\x13.keelstate.v1.TimerR\x06timers\x12.\n" +
 	"\achanges\x18\r \x03(\v2\x14.keelstate.v1.ChangeR\achanges\x12?\n" +
 	"\rfeed_position\x18\x0e \x01(\v2\x1a.keelstate.v1.FeedPositionR\ffeedPosition\x12\x12\n" +
-	"\x04more\x18\x0f \x01(\bR\x04moreB\x10\n" +
+	"\x04more\x18\x0f \x01(\bR\x04more\x12\x19\n" +
+	"\bread_set\x18\x10 \x01(\fR\areadSetB\x10\n" +
 	"\x0e_event_time_ms\"\xea\x02\n" +
 	"\vReadRequest\x12\x10\n" +
 	"\x03tag\x18\x01 \x01(\x04R\x03tag\x12\x14\n" +
@@ -2939,7 +3105,7 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\bScanPage\x12,\n" +
 	"\x05items\x18\x01 \x03(\v2\x16.keelstate.v1.ScanItemR\x05items\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\fR\x06cursor\x12)\n" +
-	"\x05token\x18\x03 \x01(\v2\x13.keelstate.v1.TokenR\x05token*\x90\x06\n" +
+	"\x05token\x18\x03 \x01(\v2\x13.keelstate.v1.TokenR\x05token*\xa6\x06\n" +
 	"\n" +
 	"MutationOp\x12\x1b\n" +
 	"\x17MUTATION_OP_UNSPECIFIED\x10\x00\x12\x19\n" +
@@ -2969,14 +3135,16 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\x19MUTATION_OP_TIMER_CONSUME\x10\x17\x12\x17\n" +
 	"\x13MUTATION_OP_ACQUIRE\x10\x18\x12\x17\n" +
 	"\x13MUTATION_OP_ADVANCE\x10\x19\x12\x1b\n" +
-	"\x17MUTATION_OP_BRANCH_COPY\x10\x1a*\xca\x01\n" +
+	"\x17MUTATION_OP_BRANCH_COPY\x10\x1a\x12\x14\n" +
+	"\x10MUTATION_OP_SPAN\x10\x1b*\xeb\x01\n" +
 	"\x10PreconditionKind\x12!\n" +
 	"\x1dPRECONDITION_KIND_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18PRECONDITION_KIND_ABSENT\x10\x01\x12\x1d\n" +
 	"\x19PRECONDITION_KIND_PRESENT\x10\x02\x12\x1b\n" +
 	"\x17PRECONDITION_KIND_EQUAL\x10\x03\x12\x1d\n" +
 	"\x19PRECONDITION_KIND_VERSION\x10\x04\x12\x1a\n" +
-	"\x16PRECONDITION_KIND_NULL\x10\x05*\xd0\x02\n" +
+	"\x16PRECONDITION_KIND_NULL\x10\x05\x12\x1f\n" +
+	"\x1bPRECONDITION_KIND_UNCHANGED\x10\x06*\x83\x03\n" +
 	"\tQueryKind\x12\x1a\n" +
 	"\x16QUERY_KIND_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eQUERY_KIND_GET\x10\x01\x12\x17\n" +
@@ -2991,7 +3159,9 @@ const file_keelstate_v1_state_proto_rawDesc = "" +
 	"\x15QUERY_KIND_DUE_TIMERS\x10\n" +
 	"\x12\x16\n" +
 	"\x12QUERY_KIND_CHANGES\x10\v\x12\x18\n" +
-	"\x14QUERY_KIND_WATERMARK\x10\f*+\n" +
+	"\x14QUERY_KIND_WATERMARK\x10\f\x12\x14\n" +
+	"\x10QUERY_KIND_SPANS\x10\r\x12\x1b\n" +
+	"\x17QUERY_KIND_SWEEP_TIMERS\x10\x0e*+\n" +
 	"\vConsistency\x12\x1c\n" +
 	"\x18CONSISTENCY_LINEARIZABLE\x10\x002\xd0\x02\n" +
 	"\x05State\x12>\n" +
@@ -3015,7 +3185,7 @@ func file_keelstate_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_keelstate_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_keelstate_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_keelstate_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_keelstate_v1_state_proto_goTypes = []any{
 	(MutationOp)(0),       // 0: keelstate.v1.MutationOp
 	(PreconditionKind)(0), // 1: keelstate.v1.PreconditionKind
@@ -3037,25 +3207,27 @@ var file_keelstate_v1_state_proto_goTypes = []any{
 	(*WriteResult)(nil),   // 17: keelstate.v1.WriteResult
 	(*WriteBatch)(nil),    // 18: keelstate.v1.WriteBatch
 	(*WriteResults)(nil),  // 19: keelstate.v1.WriteResults
-	(*Query)(nil),         // 20: keelstate.v1.Query
-	(*Answer)(nil),        // 21: keelstate.v1.Answer
-	(*ReadRequest)(nil),   // 22: keelstate.v1.ReadRequest
-	(*ReplicaRead)(nil),   // 23: keelstate.v1.ReplicaRead
-	(*ReadResult)(nil),    // 24: keelstate.v1.ReadResult
-	(*ReadBatch)(nil),     // 25: keelstate.v1.ReadBatch
-	(*ReadResults)(nil),   // 26: keelstate.v1.ReadResults
-	(*ScanRequest)(nil),   // 27: keelstate.v1.ScanRequest
-	(*ScanItem)(nil),      // 28: keelstate.v1.ScanItem
-	(*ScanPage)(nil),      // 29: keelstate.v1.ScanPage
-	(*Ownership)(nil),     // 30: keelstate.v1.Ownership
-	(*ErrorDetail)(nil),   // 31: keelstate.v1.ErrorDetail
-	(*Token)(nil),         // 32: keelstate.v1.Token
-	(*Range)(nil),         // 33: keelstate.v1.Range
-	(FeedStart)(0),        // 34: keelstate.v1.FeedStart
-	(*FeedPosition)(nil),  // 35: keelstate.v1.FeedPosition
-	(*GroupOwner)(nil),    // 36: keelstate.v1.GroupOwner
-	(*Timer)(nil),         // 37: keelstate.v1.Timer
-	(*Change)(nil),        // 38: keelstate.v1.Change
+	(*Tentative)(nil),     // 20: keelstate.v1.Tentative
+	(*TimerShare)(nil),    // 21: keelstate.v1.TimerShare
+	(*Query)(nil),         // 22: keelstate.v1.Query
+	(*Answer)(nil),        // 23: keelstate.v1.Answer
+	(*ReadRequest)(nil),   // 24: keelstate.v1.ReadRequest
+	(*ReplicaRead)(nil),   // 25: keelstate.v1.ReplicaRead
+	(*ReadResult)(nil),    // 26: keelstate.v1.ReadResult
+	(*ReadBatch)(nil),     // 27: keelstate.v1.ReadBatch
+	(*ReadResults)(nil),   // 28: keelstate.v1.ReadResults
+	(*ScanRequest)(nil),   // 29: keelstate.v1.ScanRequest
+	(*ScanItem)(nil),      // 30: keelstate.v1.ScanItem
+	(*ScanPage)(nil),      // 31: keelstate.v1.ScanPage
+	(*Ownership)(nil),     // 32: keelstate.v1.Ownership
+	(*ErrorDetail)(nil),   // 33: keelstate.v1.ErrorDetail
+	(*Token)(nil),         // 34: keelstate.v1.Token
+	(*Range)(nil),         // 35: keelstate.v1.Range
+	(FeedStart)(0),        // 36: keelstate.v1.FeedStart
+	(*FeedPosition)(nil),  // 37: keelstate.v1.FeedPosition
+	(*GroupOwner)(nil),    // 38: keelstate.v1.GroupOwner
+	(*Timer)(nil),         // 39: keelstate.v1.Timer
+	(*Change)(nil),        // 40: keelstate.v1.Change
 }
 var file_keelstate_v1_state_proto_depIdxs = []int32{
 	11, // 0: keelstate.v1.JoinPage.rows:type_name -> keelstate.v1.JoinRow
@@ -3071,59 +3243,62 @@ var file_keelstate_v1_state_proto_depIdxs = []int32{
 	4,  // 10: keelstate.v1.Precondition.namespace:type_name -> keelstate.v1.Namespace
 	15, // 11: keelstate.v1.WriteRequest.preconditions:type_name -> keelstate.v1.Precondition
 	13, // 12: keelstate.v1.WriteRequest.mutations:type_name -> keelstate.v1.Mutation
-	30, // 13: keelstate.v1.WriteRequest.ownership:type_name -> keelstate.v1.Ownership
-	31, // 14: keelstate.v1.WriteResult.error:type_name -> keelstate.v1.ErrorDetail
-	32, // 15: keelstate.v1.WriteResult.token:type_name -> keelstate.v1.Token
+	32, // 13: keelstate.v1.WriteRequest.ownership:type_name -> keelstate.v1.Ownership
+	33, // 14: keelstate.v1.WriteResult.error:type_name -> keelstate.v1.ErrorDetail
+	34, // 15: keelstate.v1.WriteResult.token:type_name -> keelstate.v1.Token
 	16, // 16: keelstate.v1.WriteBatch.requests:type_name -> keelstate.v1.WriteRequest
 	17, // 17: keelstate.v1.WriteResults.results:type_name -> keelstate.v1.WriteResult
-	2,  // 18: keelstate.v1.Query.kind:type_name -> keelstate.v1.QueryKind
-	4,  // 19: keelstate.v1.Query.namespace:type_name -> keelstate.v1.Namespace
-	7,  // 20: keelstate.v1.Query.branch:type_name -> keelstate.v1.BranchQuery
-	5,  // 21: keelstate.v1.Query.key_range:type_name -> keelstate.v1.KeyRange
-	33, // 22: keelstate.v1.Query.key_groups:type_name -> keelstate.v1.Range
-	34, // 23: keelstate.v1.Query.feed_start:type_name -> keelstate.v1.FeedStart
-	35, // 24: keelstate.v1.Query.feed_position:type_name -> keelstate.v1.FeedPosition
-	12, // 25: keelstate.v1.Answer.entries:type_name -> keelstate.v1.MapEntry
-	31, // 26: keelstate.v1.Answer.error:type_name -> keelstate.v1.ErrorDetail
-	33, // 27: keelstate.v1.Answer.key_groups:type_name -> keelstate.v1.Range
-	36, // 28: keelstate.v1.Answer.owners:type_name -> keelstate.v1.GroupOwner
-	37, // 29: keelstate.v1.Answer.timers:type_name -> keelstate.v1.Timer
-	38, // 30: keelstate.v1.Answer.changes:type_name -> keelstate.v1.Change
-	35, // 31: keelstate.v1.Answer.feed_position:type_name -> keelstate.v1.FeedPosition
-	3,  // 32: keelstate.v1.ReadRequest.consistency:type_name -> keelstate.v1.Consistency
-	20, // 33: keelstate.v1.ReadRequest.queries:type_name -> keelstate.v1.Query
-	23, // 34: keelstate.v1.ReadRequest.replica:type_name -> keelstate.v1.ReplicaRead
-	32, // 35: keelstate.v1.ReplicaRead.at_least:type_name -> keelstate.v1.Token
-	31, // 36: keelstate.v1.ReadResult.error:type_name -> keelstate.v1.ErrorDetail
-	21, // 37: keelstate.v1.ReadResult.answers:type_name -> keelstate.v1.Answer
-	32, // 38: keelstate.v1.ReadResult.token:type_name -> keelstate.v1.Token
-	22, // 39: keelstate.v1.ReadBatch.requests:type_name -> keelstate.v1.ReadRequest
-	24, // 40: keelstate.v1.ReadResults.results:type_name -> keelstate.v1.ReadResult
-	3,  // 41: keelstate.v1.ScanRequest.consistency:type_name -> keelstate.v1.Consistency
-	33, // 42: keelstate.v1.ScanRequest.range:type_name -> keelstate.v1.Range
-	4,  // 43: keelstate.v1.ScanRequest.namespace:type_name -> keelstate.v1.Namespace
-	23, // 44: keelstate.v1.ScanRequest.replica:type_name -> keelstate.v1.ReplicaRead
-	5,  // 45: keelstate.v1.ScanRequest.key_range:type_name -> keelstate.v1.KeyRange
-	4,  // 46: keelstate.v1.ScanItem.namespace:type_name -> keelstate.v1.Namespace
-	12, // 47: keelstate.v1.ScanItem.entry:type_name -> keelstate.v1.MapEntry
-	8,  // 48: keelstate.v1.ScanItem.holder:type_name -> keelstate.v1.Holder
-	28, // 49: keelstate.v1.ScanPage.items:type_name -> keelstate.v1.ScanItem
-	32, // 50: keelstate.v1.ScanPage.token:type_name -> keelstate.v1.Token
-	16, // 51: keelstate.v1.State.Write:input_type -> keelstate.v1.WriteRequest
-	18, // 52: keelstate.v1.State.WriteStream:input_type -> keelstate.v1.WriteBatch
-	22, // 53: keelstate.v1.State.Read:input_type -> keelstate.v1.ReadRequest
-	25, // 54: keelstate.v1.State.ReadStream:input_type -> keelstate.v1.ReadBatch
-	27, // 55: keelstate.v1.State.Scan:input_type -> keelstate.v1.ScanRequest
-	17, // 56: keelstate.v1.State.Write:output_type -> keelstate.v1.WriteResult
-	19, // 57: keelstate.v1.State.WriteStream:output_type -> keelstate.v1.WriteResults
-	24, // 58: keelstate.v1.State.Read:output_type -> keelstate.v1.ReadResult
-	26, // 59: keelstate.v1.State.ReadStream:output_type -> keelstate.v1.ReadResults
-	29, // 60: keelstate.v1.State.Scan:output_type -> keelstate.v1.ScanPage
-	56, // [56:61] is the sub-list for method output_type
-	51, // [51:56] is the sub-list for method input_type
-	51, // [51:51] is the sub-list for extension type_name
-	51, // [51:51] is the sub-list for extension extendee
-	0,  // [0:51] is the sub-list for field type_name
+	13, // 18: keelstate.v1.Tentative.mutations:type_name -> keelstate.v1.Mutation
+	2,  // 19: keelstate.v1.Query.kind:type_name -> keelstate.v1.QueryKind
+	4,  // 20: keelstate.v1.Query.namespace:type_name -> keelstate.v1.Namespace
+	7,  // 21: keelstate.v1.Query.branch:type_name -> keelstate.v1.BranchQuery
+	5,  // 22: keelstate.v1.Query.key_range:type_name -> keelstate.v1.KeyRange
+	35, // 23: keelstate.v1.Query.key_groups:type_name -> keelstate.v1.Range
+	36, // 24: keelstate.v1.Query.feed_start:type_name -> keelstate.v1.FeedStart
+	37, // 25: keelstate.v1.Query.feed_position:type_name -> keelstate.v1.FeedPosition
+	20, // 26: keelstate.v1.Query.tentative:type_name -> keelstate.v1.Tentative
+	21, // 27: keelstate.v1.Query.timer_share:type_name -> keelstate.v1.TimerShare
+	12, // 28: keelstate.v1.Answer.entries:type_name -> keelstate.v1.MapEntry
+	33, // 29: keelstate.v1.Answer.error:type_name -> keelstate.v1.ErrorDetail
+	35, // 30: keelstate.v1.Answer.key_groups:type_name -> keelstate.v1.Range
+	38, // 31: keelstate.v1.Answer.owners:type_name -> keelstate.v1.GroupOwner
+	39, // 32: keelstate.v1.Answer.timers:type_name -> keelstate.v1.Timer
+	40, // 33: keelstate.v1.Answer.changes:type_name -> keelstate.v1.Change
+	37, // 34: keelstate.v1.Answer.feed_position:type_name -> keelstate.v1.FeedPosition
+	3,  // 35: keelstate.v1.ReadRequest.consistency:type_name -> keelstate.v1.Consistency
+	22, // 36: keelstate.v1.ReadRequest.queries:type_name -> keelstate.v1.Query
+	25, // 37: keelstate.v1.ReadRequest.replica:type_name -> keelstate.v1.ReplicaRead
+	34, // 38: keelstate.v1.ReplicaRead.at_least:type_name -> keelstate.v1.Token
+	33, // 39: keelstate.v1.ReadResult.error:type_name -> keelstate.v1.ErrorDetail
+	23, // 40: keelstate.v1.ReadResult.answers:type_name -> keelstate.v1.Answer
+	34, // 41: keelstate.v1.ReadResult.token:type_name -> keelstate.v1.Token
+	24, // 42: keelstate.v1.ReadBatch.requests:type_name -> keelstate.v1.ReadRequest
+	26, // 43: keelstate.v1.ReadResults.results:type_name -> keelstate.v1.ReadResult
+	3,  // 44: keelstate.v1.ScanRequest.consistency:type_name -> keelstate.v1.Consistency
+	35, // 45: keelstate.v1.ScanRequest.range:type_name -> keelstate.v1.Range
+	4,  // 46: keelstate.v1.ScanRequest.namespace:type_name -> keelstate.v1.Namespace
+	25, // 47: keelstate.v1.ScanRequest.replica:type_name -> keelstate.v1.ReplicaRead
+	5,  // 48: keelstate.v1.ScanRequest.key_range:type_name -> keelstate.v1.KeyRange
+	4,  // 49: keelstate.v1.ScanItem.namespace:type_name -> keelstate.v1.Namespace
+	12, // 50: keelstate.v1.ScanItem.entry:type_name -> keelstate.v1.MapEntry
+	8,  // 51: keelstate.v1.ScanItem.holder:type_name -> keelstate.v1.Holder
+	30, // 52: keelstate.v1.ScanPage.items:type_name -> keelstate.v1.ScanItem
+	34, // 53: keelstate.v1.ScanPage.token:type_name -> keelstate.v1.Token
+	16, // 54: keelstate.v1.State.Write:input_type -> keelstate.v1.WriteRequest
+	18, // 55: keelstate.v1.State.WriteStream:input_type -> keelstate.v1.WriteBatch
+	24, // 56: keelstate.v1.State.Read:input_type -> keelstate.v1.ReadRequest
+	27, // 57: keelstate.v1.State.ReadStream:input_type -> keelstate.v1.ReadBatch
+	29, // 58: keelstate.v1.State.Scan:input_type -> keelstate.v1.ScanRequest
+	17, // 59: keelstate.v1.State.Write:output_type -> keelstate.v1.WriteResult
+	19, // 60: keelstate.v1.State.WriteStream:output_type -> keelstate.v1.WriteResults
+	26, // 61: keelstate.v1.State.Read:output_type -> keelstate.v1.ReadResult
+	28, // 62: keelstate.v1.State.ReadStream:output_type -> keelstate.v1.ReadResults
+	31, // 63: keelstate.v1.State.Scan:output_type -> keelstate.v1.ScanPage
+	59, // [59:64] is the sub-list for method output_type
+	54, // [54:59] is the sub-list for method input_type
+	54, // [54:54] is the sub-list for extension type_name
+	54, // [54:54] is the sub-list for extension extendee
+	0,  // [0:54] is the sub-list for field type_name
 }
 
 func init() { file_keelstate_v1_state_proto_init() }
@@ -3138,20 +3313,20 @@ func file_keelstate_v1_state_proto_init() {
 	file_keelstate_v1_state_proto_msgTypes[5].OneofWrappers = []any{}
 	file_keelstate_v1_state_proto_msgTypes[7].OneofWrappers = []any{}
 	file_keelstate_v1_state_proto_msgTypes[9].OneofWrappers = []any{}
-	file_keelstate_v1_state_proto_msgTypes[16].OneofWrappers = []any{}
-	file_keelstate_v1_state_proto_msgTypes[17].OneofWrappers = []any{}
-	file_keelstate_v1_state_proto_msgTypes[19].OneofWrappers = []any{
+	file_keelstate_v1_state_proto_msgTypes[18].OneofWrappers = []any{}
+	file_keelstate_v1_state_proto_msgTypes[19].OneofWrappers = []any{}
+	file_keelstate_v1_state_proto_msgTypes[21].OneofWrappers = []any{
 		(*ReplicaRead_MaxStalenessMs)(nil),
 		(*ReplicaRead_AtLeast)(nil),
 	}
-	file_keelstate_v1_state_proto_msgTypes[24].OneofWrappers = []any{}
+	file_keelstate_v1_state_proto_msgTypes[26].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_keelstate_v1_state_proto_rawDesc), len(file_keelstate_v1_state_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   26,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

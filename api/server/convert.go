@@ -91,7 +91,8 @@ func writeRequest(w *keelstatepb.WriteRequest) (route cluster.Route, req *raftfs
 
 func precondition(to *state.Precondition, p *keelstatepb.Precondition, i int) error {
 	kind := p.GetKind()
-	if kind < keelstatepb.PreconditionKind_PRECONDITION_KIND_ABSENT || kind > keelstatepb.PreconditionKind_PRECONDITION_KIND_NULL {
+	if kind < keelstatepb.PreconditionKind_PRECONDITION_KIND_ABSENT ||
+		kind > keelstatepb.PreconditionKind_PRECONDITION_KIND_UNCHANGED {
 		e := badEnum(fmt.Sprintf("preconditions[%d].kind", i), int32(kind))
 		e.Ordinal = i
 		return e
@@ -106,7 +107,7 @@ func precondition(to *state.Precondition, p *keelstatepb.Precondition, i int) er
 // backend's do.
 func mutation(to *raftfsm.Mutation, m *keelstatepb.Mutation) (size int, err error) {
 	op := m.GetOp()
-	if op < keelstatepb.MutationOp_MUTATION_OP_VALUE_PUT || op > keelstatepb.MutationOp_MUTATION_OP_BRANCH_COPY {
+	if op < keelstatepb.MutationOp_MUTATION_OP_VALUE_PUT || op > keelstatepb.MutationOp_MUTATION_OP_SPAN {
 		return 0, atMutation(m, badEnum("op", int32(op)))
 	}
 	if to.Timestamp, err = eventTimestamp(m); err != nil {
@@ -205,6 +206,9 @@ func readRequest(r *keelstatepb.ReadRequest) (*cluster.ReadRequest, error) {
 	if err := checkBranchKeys(r); err != nil {
 		return nil, err
 	}
+	if err := checkTentative(r); err != nil {
+		return nil, err
+	}
 	pages := 0
 	for i, q := range r.Queries {
 		if err := query(&out.Queries[i], q, i); err != nil {
@@ -252,7 +256,7 @@ func shrinkPages(queries []state.Query, pages int) {
 
 func query(to *state.Query, q *keelstatepb.Query, i int) error {
 	kind := q.GetKind()
-	if kind < keelstatepb.QueryKind_QUERY_KIND_GET || kind > keelstatepb.QueryKind_QUERY_KIND_WATERMARK {
+	if kind < keelstatepb.QueryKind_QUERY_KIND_GET || kind > keelstatepb.QueryKind_QUERY_KIND_SWEEP_TIMERS {
 		e := badEnum(fmt.Sprintf("queries[%d].kind", i), int32(kind))
 		e.Ordinal = i
 		return e
@@ -269,7 +273,9 @@ func query(to *state.Query, q *keelstatepb.Query, i int) error {
 		e.Field, e.Ordinal = fmt.Sprintf("queries[%d].%s", i, e.Field), i
 		return e
 	}
-	return nil
+	var err error
+	to.Tentative, err = tentative(q.GetTentative())
+	return err
 }
 
 // clampInt keeps a size that the wire allows positive on any platform; the
@@ -284,7 +290,8 @@ func wireAnswer(a *state.Answer) (*keelstatepb.Answer, int) {
 		ms := a.Timestamp - 1
 		out.EventTimeMs = &ms
 	}
-	size := 48 + len(a.Value) + len(a.Next)
+	out.ReadSet = a.ReadSet
+	size := 48 + len(a.Value) + len(a.Next) + len(a.ReadSet)
 	if a.Groups != nil {
 		size += fillGroupAnswer(out, a.Groups)
 	}

@@ -23,7 +23,9 @@ const (
 func groupQuery(q *keelstatepb.Query) (*state.GroupQuery, *base.Error) {
 	kind, p := state.QueryKind(q.GetKind()), q.GetFeedPosition()
 	switch start := q.GetFeedStart(); {
-	case q.WatermarkMs != nil && kind != state.QueryDueTimers:
+	case q.TimerShare != nil && kind != state.QuerySweepTimers:
+		return nil, base.Invalid("timer_share", "only a sweep of timers has one")
+	case q.WatermarkMs != nil && !kind.OfTimers():
 		return nil, base.Invalid("watermark_ms", "only a query of due timers has one")
 	case (p != nil || start != 0) && kind != state.QueryChanges:
 		return nil, base.Invalid("feed_position", "only a query of changes has one")
@@ -34,6 +36,7 @@ func groupQuery(q *keelstatepb.Query) (*state.GroupQuery, *base.Error) {
 	}
 	g := &state.GroupQuery{Groups: keygroup.Range{Lo: keygroup.Group(q.KeyGroups.GetLo()), Hi: keygroup.Group(q.KeyGroups.GetHi())}, WatermarkMs: q.WatermarkMs,
 		Feed: state.FeedQuery{Start: state.FeedStart(q.GetFeedStart()), Incarnation: p.GetIncarnation()}}
+	g.Share = state.TimerShare{Partitions: q.GetTimerShare().GetPartitions(), Of: q.GetTimerShare().GetOf()}
 	setID(&g.Feed.ID, p.GetFeed())
 	for _, r := range p.GetRuns() {
 		g.Feed.Position = append(g.Feed.Position, feed.Run{Lo: r.GetKeyGroups().GetLo(), Hi: r.GetKeyGroups().GetHi(), Sequence: r.GetSequence()})
@@ -127,8 +130,9 @@ func fillGroupAnswer(out *keelstatepb.Answer, a *state.GroupAnswer) (size int) {
 	}
 	for i := range a.Timers {
 		t := &a.Timers[i]
-		out.Timers = append(out.Timers, &keelstatepb.Timer{KeyGroup: uint32(t.Group), Key: t.Key, Namespace: t.Namespace.Bytes, TimeMs: t.TimeMs, Version: t.Version})
-		size += 48 + len(t.Key) + len(t.Namespace.Bytes)
+		out.Timers = append(out.Timers, &keelstatepb.Timer{KeyGroup: uint32(t.Group), Key: t.Key,
+			Namespace: t.Namespace.Bytes, TimeMs: t.TimeMs, Version: t.Version, Partition: t.Partition})
+		size += 56 + len(t.Key) + len(t.Namespace.Bytes)
 	}
 	if a.Position != nil {
 		out.FeedPosition = &keelstatepb.FeedPosition{}

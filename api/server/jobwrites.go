@@ -45,10 +45,15 @@ func jobMutation(to *raftfsm.Mutation, m *keelstatepb.Mutation) *base.Error {
 		return e
 	case to.Op == state.OpListDropFirst || to.Op == state.OpListKeepLast:
 		to.Value = state.CountValue(m.GetCount())
+	case m.GetPartition() != 0:
+		to.Value = state.PartitionTimerValue(m.GetTimeMs(), m.GetPartition())
 	case to.Op.IsTimer():
 		to.Value = state.TimerValue(m.GetTimeMs(), m.GetVersion())
 	case to.Op.OfGroup():
 		setID(&to.Group, m.GetKeyGroup())
+		if to.Op == state.OpSpan {
+			to.Value = state.SpanValue(m.GetVersion(), m.GetValue())
+		}
 	}
 	return nil
 }
@@ -72,7 +77,9 @@ func checkJobFields(op state.Op, m *keelstatepb.Mutation) *base.Error {
 		return base.Invalid("time_ms", which(op.IsTimer()))
 	case m.GetCount() != 0 && !counts:
 		return base.Invalid("count", lacks)
-	case m.GetVersion() != 0 && op != state.OpTimerConsume:
+	case m.GetPartition() != 0 && op != state.OpTimerSet:
+		return base.Invalid("partition", lacks)
+	case m.GetVersion() != 0 && op != state.OpTimerConsume && op != state.OpSpan:
 		return base.Invalid("version", lacks)
 	case len(m.GetValue()) > 0 && (counts || op.IsTimer()):
 		return base.Invalid("value", lacks)

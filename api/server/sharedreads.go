@@ -30,7 +30,8 @@ func groupReads(requests []*keelstatepb.ReadRequest, limit int) [][]*keelstatepb
 	var groups [][]*keelstatepb.ReadRequest
 	open := map[shareKey]int{}
 	for _, r := range requests {
-		if len(r.GetQueries()) == 1 && !paged(state.QueryKind(r.Queries[0].GetKind())) && r.GetConsistency() == 0 && !r.GetRoute() && r.GetWaitMs() == 0 {
+		if len(r.GetQueries()) == 1 && !paged(state.QueryKind(r.Queries[0].GetKind())) && r.GetConsistency() == 0 &&
+			!r.GetRoute() && r.GetWaitMs() == 0 && r.Queries[0].GetTentative() == nil {
 			key := shareKey{r.GetShard(), r.GetEpoch(), r.GetIncarnation(), r.GetMetadataRevision(), r.Queries[0].GetState(), consistencyOf(r.GetReplica())}
 			if i, ok := open[key]; ok && len(groups[i]) < limit {
 				groups[i] = append(groups[i], r)

@@ -329,7 +329,7 @@ func (v *stateService) ReadStream(stream grpc.BidiStreamingServer[keelstatepb.Re
 		for i, group := range groups {
 			groups[i] = nil
 			r := group[0]
-			held := 256 + 128*len(r.GetQueries())
+			held := 256 + 128*len(r.GetQueries()) + tentativeBytes(r)
 			expected := expectedBytes(r)
 			if err := p.takeMany(len(group), len(group)*(held+expected)); err != nil {
 				return err

@@ -88,6 +88,8 @@ func (l Layout) apply(tx *engine.Txn, d *Declaration, m *Mutation, st Stamp) err
 		return trimList(tx, d, cell, m, st.ClockMs)
 	case OpTimerSet, OpTimerDelete, OpTimerConsume:
 		return l.applyTimer(tx, d, m, st)
+	case OpSpan:
+		return l.applySpan(tx, d, m, st)
 	case OpFeedTrim:
 		return l.FeedLog(d.ID, m.Group).trim(tx, binary.BigEndian.Uint64(m.Value))
 	case OpMergeNamespaces:

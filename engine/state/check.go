@@ -15,6 +15,9 @@ func (l Layout) Check(r engine.Reader, d *Declaration, p *Precondition) error {
 	if err := l.ValidatePrecondition(d, p); err != nil {
 		return err
 	}
+	if p.Kind == PreUnchanged {
+		return l.checkReadSet(r, d, p)
+	}
 	found, err := l.lookup(r, d, p)
 	if err != nil {
 		return err

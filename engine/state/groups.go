@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -19,6 +20,7 @@ type GroupQuery struct {
 	Groups keygroup.Range
 	// WatermarkMs is that of QueryDueTimers in event time.
 	WatermarkMs *uint64
+	Share       TimerShare
 	Feed        FeedQuery
 	// At is set by the shard.
 	At Instant
@@ -59,10 +61,13 @@ type GroupOwner struct {
 }
 
 // OfGroups reports whether the query has a GroupQuery.
-func (k QueryKind) OfGroups() bool { return k >= QueryOwners && k <= QueryWatermark }
+func (k QueryKind) OfGroups() bool { return k >= QueryOwners && k <= QuerySweepTimers }
+
+// OfTimers reports whether the query is for due timers.
+func (k QueryKind) OfTimers() bool { return k == QueryDueTimers || k == QuerySweepTimers }
 
 // OfGroup reports whether the mutation names a key group and no key.
-func (o Op) OfGroup() bool { return o >= OpAcquire && o <= OpFeedTrim }
+func (o Op) OfGroup() bool { return o >= OpAcquire && o <= OpSpan }
 
 // GroupKey is the engine key of a job's record, and the prefix of a key group's timers and
 // changes. It is the cell of an empty key, so the engines' prefix filters apply.
@@ -108,6 +113,10 @@ func (l Layout) validateGroupMutation(d *Declaration, m *Mutation) error {
 		return base.Invalid("key", "the operation is for a key group; leave key and namespace out")
 	case m.Op == OpFeedTrim && len(m.Value) != 8:
 		return base.Invalid("value", "give the sequence of a row")
+	case m.Op == OpSpan:
+		if _, err := l.spanOf(m); err != nil {
+			return err
+		}
 	case m.Op == OpAcquire:
 		if err := owner.CheckLabel("value", string(m.Value)); err != nil {
 			return err
@@ -127,9 +136,10 @@ func (l Layout) validateGroupQuery(d *Declaration, q *Query) error {
 		return base.Invalid("state", "name the declaration that the request is for")
 	case g == nil || g.Groups.Lo >= g.Groups.Hi || int(g.Groups.Hi) > l.M:
 		return base.Invalid("key_groups", fmt.Sprintf("use a range [lo, hi) with lo < hi <= %d", l.M))
-	case len(q.Key) > 0 || q.Namespace.Set || len(q.UserKey) > 0 || len(q.Cursor) > 0 || q.Branch != nil:
+	case len(q.Key) > 0 || q.Namespace.Set || len(q.UserKey) > 0 || q.Branch != nil,
+		len(q.Cursor) > 0 && q.Kind < QuerySpans:
 		return base.Invalid("key", "the query is of key groups; leave out key, namespace, user_key, cursor and branch")
-	case q.Kind == QueryOwners && d.Kind != KindJob, q.Kind == QueryDueTimers && !d.Kind.IsTimers():
+	case (q.Kind == QueryOwners || q.Kind == QuerySpans) && d.Kind != KindJob, q.Kind.OfTimers() && !d.Kind.IsTimers():
 		return refuse(fmt.Errorf("%w: query %d on a state of kind %s", base.ErrWrongKind, q.Kind, d.Kind), "kind", "")
 	case q.Kind == QueryWatermark && !d.TTL.EventTime:
 		return base.Invalid("state", "only a state with a TTL in event time has a watermark")
@@ -139,6 +149,9 @@ func (l Layout) validateGroupQuery(d *Declaration, q *Query) error {
 	}
 	if err := validatePage(q.Limit, q.PageBytes); err != nil {
 		return err
+	}
+	if q.Kind == QuerySweepTimers {
+		return cmp.Or(g.Share.validate(), validateDueTimers(d, g))
 	}
 	if q.Kind == QueryDueTimers {
 		return validateDueTimers(d, g)
@@ -155,6 +168,10 @@ func (l Layout) readGroups(r engine.Reader, d *Declaration, q *Query) (a Answer,
 		err = l.readOwners(r, d, q, page, a.Groups)
 	case QueryDueTimers:
 		err = l.readDueTimers(r, d, q, page, a.Groups)
+	case QuerySpans:
+		err = l.readSpans(r, d, q, page, &a)
+	case QuerySweepTimers:
+		err = l.sweepTimers(r, d, q, page, &a)
 	case QueryChanges:
 		err = l.readChanges(r, d, q, page, a.Groups)
 	default:
@@ -164,7 +181,7 @@ func (l Layout) readGroups(r engine.Reader, d *Declaration, q *Query) (a Answer,
 		return Answer{}, err
 	}
 	a.Groups.Bytes = page.used
-	a.Found = a.Timestamp != 0 || len(a.Groups.Owners)+len(a.Groups.Timers)+len(a.Groups.Changes) > 0
+	a.Found = a.Timestamp != 0 || len(a.Groups.Owners)+len(a.Groups.Timers)+len(a.Groups.Changes)+len(a.Elements) > 0
 	return a, nil
 }
 

@@ -20,6 +20,9 @@ func (l Layout) Read(r engine.Reader, d *Declaration, q *Query) (Answer, error) 
 	if err := l.ValidateQuery(d, q); err != nil {
 		return Answer{}, err
 	}
+	if q.Tentative != nil {
+		return l.readTentative(r, d, q)
+	}
 	key, point := l.pointKey(d, q)
 	if point {
 		raw, ok, err := r.Get(d.ID, key)
@@ -103,7 +106,7 @@ func (l Layout) ReadMany(r engine.Reader, requests []ReadRequest) ([]Answer, []e
 			continue
 		}
 		key, point := l.pointKey(req.D, req.Q)
-		if !point {
+		if !point || req.Q.Tentative != nil {
 			answers[i], errs[i] = l.Read(r, req.D, req.Q)
 			continue
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/keelstate/keelstate/keygroup"
 )
 
-// Timers are rows without a payload, in the order of key group and time
+// Timers are rows in the order of key group and time
 // (docs/formats/timers.md). Nothing remembers where the last read ended, so a timer that is
 // set in the past is the next one.
 
@@ -27,6 +27,8 @@ type Timer struct {
 	TimeMs    uint64
 	// Version is the shard sequence at which it was last set.
 	Version uint64
+	// Partition is that of the source whose worker has set it, or 0.
+	Partition uint32
 }
 
 // IsTimers reports whether the kind is a set of timers.
@@ -44,6 +46,16 @@ func TimerValue(timeMs, version uint64) []byte {
 	return b
 }
 
+// PartitionTimerValue is the Value of an OpTimerSet with a partition above 0.
+func PartitionTimerValue(timeMs uint64, partition uint32) []byte {
+	return binary.BigEndian.AppendUint32(TimerValue(timeMs, 0), partition)
+}
+
+// OfPartition reports whether the mutation stores a span or a timer's partition, which needs cluster version 5.
+func (m *Mutation) OfPartition() bool {
+	return m.Op == OpSpan || m.Op == OpTimerSet && len(m.Value) == 8+4
+}
+
 func validateTime(field string, ms uint64) error {
 	if ms > ttl.MaxEventTimeMs {
 		return base.Invalid(field, "use milliseconds since 1970, up to the year 9999")
@@ -52,7 +64,7 @@ func validateTime(field string, ms uint64) error {
 }
 
 func validateTimer(m *Mutation) error {
-	if len(m.Value) != 8 && (len(m.Value) != 16 || m.Op != OpTimerConsume) {
+	if len(m.Value) != 8 && (len(m.Value) != 16 || m.Op != OpTimerConsume) && !m.OfPartition() {
 		return base.Invalid("time_ms", "give the timer's time, and a version only to consume it")
 	}
 	return validateTime("time_ms", binary.BigEndian.Uint64(m.Value))
@@ -66,7 +78,7 @@ func (l Layout) applyTimer(tx *engine.Txn, d *Declaration, m *Mutation, st Stamp
 	timeMs := binary.BigEndian.Uint64(m.Value)
 	key := appendNamespace(appendPart(l.timersFrom(m.Group, timeMs), m.Key), m.Namespace)
 	if m.Op == OpTimerSet {
-		tx.Put(d.ID, key, appendValue(nil, d, st, 0, nil))
+		tx.Put(d.ID, key, appendValue(nil, d, st, 0, m.Value[8:]))
 		return nil
 	}
 	if m.Op == OpTimerConsume {
@@ -107,7 +119,12 @@ func (l Layout) parseTimer(d *Declaration, key, value []byte) (t Timer, err erro
 		return t, fmt.Errorf("reading a timer of state %d: %w", d.ID, err)
 	}
 	s, err := parseStored(d, value)
-	return Timer{Group: k.Group, Key: k.Key, Namespace: k.Namespace, TimeMs: binary.BigEndian.Uint64(key[n:]), Version: s.version}, err
+	t = Timer{Group: k.Group, Key: k.Key, Namespace: k.Namespace, TimeMs: binary.BigEndian.Uint64(key[n:]),
+		Version: s.version}
+	if len(s.payload) == 4 {
+		t.Partition = binary.BigEndian.Uint32(s.payload)
+	}
+	return t, err
 }
 
 // eachTimer calls f for up to limit timers in [lo, hi), until it returns false.
@@ -160,12 +177,17 @@ func validateDueTimers(d *Declaration, g *GroupQuery) error {
 	return validateTime("watermark_ms", *g.WatermarkMs)
 }
 
+// nowMs is the time up to which timers are due.
+func (g *GroupQuery) nowMs() uint64 {
+	if g.WatermarkMs != nil {
+		return *g.WatermarkMs
+	}
+	return g.At.ClockMs
+}
+
 // readDueTimers shares the page among the key groups, so that a burst in one starves no other.
 func (l Layout) readDueTimers(r engine.Reader, d *Declaration, q *Query, page *budget, a *GroupAnswer) error {
-	now := q.Groups.At.ClockMs
-	if q.Groups.WatermarkMs != nil {
-		now = *q.Groups.WatermarkMs
-	}
+	now := q.Groups.nowMs()
 	first, err := l.firstTimers(r, d, a.Groups)
 	if err != nil {
 		return err

@@ -98,6 +98,8 @@ const (
 	OpAdvance Op = 21
 	// OpFeedTrim deletes a key group's changes up to the sequence in Value. Only leaders propose it.
 	OpFeedTrim Op = 22
+	// OpSpan, with a SpanValue, names a key group of a job. It needs cluster version 5.
+	OpSpan Op = 23
 )
 
 // Namespace is a namespace of a key. The zero value is the void namespace,
@@ -151,6 +153,8 @@ const (
 	PreVersion PreKind = 4
 	// PreNull: the map entry is present and null.
 	PreNull PreKind = 5
+	// PreUnchanged: the rows of the Answer.ReadSet in Bytes are as they were. It needs cluster version 5.
+	PreUnchanged PreKind = 6
 )
 
 // Precondition must hold on the state before the request's first mutation.
@@ -206,6 +210,9 @@ const (
 	QueryDueTimers QueryKind = 10
 	QueryChanges   QueryKind = 11
 	QueryWatermark QueryKind = 12
+	// These two also have a Cursor. Spans are in Answer.Elements.
+	QuerySpans       QueryKind = 13
+	QuerySweepTimers QueryKind = 14
 )
 
 // Query is one point read, or one page of a list or map.
@@ -224,6 +231,7 @@ type Query struct {
 	Range     KeyRange
 	Reverse   bool
 	Groups    *GroupQuery
+	Tentative *Tentative
 }
 
 // Answer is the result of a Query.
@@ -239,6 +247,7 @@ type Answer struct {
 	// Timestamp is the event time plus 1, for QueryAccumulator with a TTL in event time.
 	Timestamp uint64
 	Groups    *GroupAnswer
+	ReadSet   []byte // of a tentative query
 }
 
 // ScanQuery lists keys, or all entries, of a state over a range of key groups,

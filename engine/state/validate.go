@@ -205,7 +205,7 @@ func (o Op) fits(k Kind) bool {
 		return k < KindBranched
 	case OpTimerSet, OpTimerDelete, OpTimerConsume:
 		return k.IsTimers()
-	case OpAcquire, OpAdvance:
+	case OpAcquire, OpAdvance, OpSpan:
 		return k == KindJob
 	case OpFeedTrim:
 		return k == KindFeed
@@ -231,7 +231,7 @@ func (l Layout) ValidateMutation(d *Declaration, m *Mutation) error {
 	if m.Op == OpWatermark {
 		return validateWatermark(d, m)
 	}
-	if m.Op < OpValuePut || m.Op > OpFeedTrim {
+	if m.Op < OpValuePut || m.Op > OpSpan {
 		return base.Invalid("op", "unknown operation")
 	}
 	if d.Kind >= KindJob && !m.Op.fits(d.Kind) {
@@ -388,7 +388,7 @@ func (l Layout) ValidatePrecondition(d *Declaration, p *Precondition) error {
 	if err := l.validateCell(d, p.State, p.Group, p.Key, p.Namespace); err != nil {
 		return err
 	}
-	if p.Kind < PreAbsent || p.Kind > PreNull {
+	if p.Kind < PreAbsent || p.Kind > PreUnchanged {
 		return base.Invalid("kind", "unknown precondition")
 	}
 	if d.Kind == KindBranched {
@@ -418,6 +418,9 @@ func (l Layout) ValidatePrecondition(d *Declaration, p *Precondition) error {
 		return base.Invalid("version", "nothing has version 0; for an absent value use the precondition absent")
 	case len(p.Bytes) > MaxValueBytes:
 		return tooLarge("bytes", len(p.Bytes), MaxValueBytes)
+	case p.Kind == PreUnchanged:
+		_, _, err := l.parseReadSet(p)
+		return err
 	}
 	return nil
 }
@@ -425,6 +428,11 @@ func (l Layout) ValidatePrecondition(d *Declaration, p *Precondition) error {
 // ValidateQuery refuses whatever can be refused without the store. It is pure;
 // Read repeats it.
 func (l Layout) ValidateQuery(d *Declaration, q *Query) error {
+	if q.Tentative != nil {
+		if err := validateTentative(d, q); err != nil {
+			return err
+		}
+	}
 	if q.Kind.OfGroups() || q.Groups != nil || d.Kind >= KindJob {
 		return l.validateGroupQuery(d, q)
 	}

@@ -188,7 +188,7 @@ func TestQueriesAreRefusedByField(t *testing.T) {
 		field string
 	}{
 		{valueState, e.at(valueState, "k").query(0), base.ErrInvalid, "kind"},
-		{valueState, e.at(valueState, "k").query(state.QueryWatermark + 1), base.ErrInvalid, "kind"},
+		{valueState, e.at(valueState, "k").query(state.QuerySweepTimers + 1), base.ErrInvalid, "kind"},
 		{listState, e.at(listState, "k").query(state.QueryGet), base.ErrWrongKind, "kind"},
 		{valueState, e.at(valueState, "k").query(state.QueryPage), base.ErrWrongKind, "kind"},
 		{sumState, e.at(sumState, "k").query(state.QueryContains), base.ErrWrongKind, "kind"},

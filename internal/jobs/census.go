@@ -11,6 +11,7 @@ import (
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/jobs/flinkfmt"
 	"github.com/keelstate/keelstate/internal/state/branch"
+	"github.com/keelstate/keelstate/internal/state/owner"
 	"github.com/keelstate/keelstate/keygroup"
 	"github.com/keelstate/keelstate/raftfsm"
 )
@@ -163,8 +164,12 @@ func (c *counter) countOwners(d *state.Declaration) error {
 		part.CommittedMs = max(part.CommittedMs, r.CommittedMs)
 		part.ActiveMs = max(part.ActiveMs, r.CommittedMs, r.AcquiredMs)
 	}
+	err := c.view.Layout().EachSpan(c.view.Engine(), d, c.view.Range, func(s owner.Span) {
+		part.Workers = part.Workers || s.Label != ""
+		part.CommittedMs, part.ActiveMs = max(part.CommittedMs, s.CommittedMs), max(part.ActiveMs, s.CommittedMs)
+	})
 	c.out.Owned = append(c.out.Owned, part)
-	return nil
+	return err
 }
 
 // share divides the bytes of a state among its jobs, by estimates of their partitions' sizes.

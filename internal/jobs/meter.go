@@ -79,6 +79,9 @@ func (m *Manager) Observe(shard base.GroupID, req *raftfsm.Request, done func(ra
 	}
 	first := &req.Mutations[0].Mutation
 	from, rows := source{shard, engine.FamilyID(req.Ownership.Job)}, uint64(0)
+	if first.Op == state.OpSpan {
+		from.state = first.State
+	}
 	switch {
 	case from.state != 0:
 		for i := range req.Mutations {

@@ -23,7 +23,8 @@ type share struct {
 func (s *share) rate() amount { return amount{s.quota.MutationsPerSecond, s.quota.BytesPerSecond} }
 
 // sharesOf leaves out watermarks: they go to every shard, and cleanup waits for them. A job's
-// own records are free too, so that a new worker fences the old one at once.
+// own records are free too, so that a new worker fences the old one at once. A new span is not,
+// because a job can have any number.
 func (m *Manager) sharesOf(v *meta.View, req *raftfsm.Request) (shares []share) {
 	var q *meta.Quota
 	var d *meta.Declaration
@@ -36,7 +37,7 @@ func (m *Manager) sharesOf(v *meta.View, req *raftfsm.Request) (shares []share) 
 				q = v.Quota(d.Keyspace)
 			}
 		}
-		if q == nil || mu.Op == state.OpWatermark || mu.Op.OfGroup() {
+		if q == nil || mu.Op == state.OpWatermark || mu.Op.OfGroup() && !mu.CreatesSpan() {
 			continue
 		}
 		at := slices.IndexFunc(shares, func(s share) bool { return s.quota == q })

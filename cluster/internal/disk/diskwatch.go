@@ -255,6 +255,8 @@ func (d *Watch) Refuse(req *raftfsm.Request) error {
 func adds(req *raftfsm.Request) bool {
 	for i := range req.Mutations {
 		switch m := &req.Mutations[i].Mutation; {
+		case m.CreatesSpan():
+			return true
 		case m.Op == state.OpClear, m.Op == state.OpMapRemove, m.Op == state.OpWatermark:
 		case m.Op >= state.OpMapRemoveRange && m.Op != state.OpTimerSet: // removals, and a job's record of fixed size
 		case m.Op == state.OpListUpdate && len(m.Elements) == 0: // a clear

@@ -17,6 +17,7 @@ import (
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/state/feed"
 	"github.com/keelstate/keelstate/internal/state/nonkeyed"
+	"github.com/keelstate/keelstate/internal/state/owner"
 	"github.com/keelstate/keelstate/keygroup"
 	"github.com/keelstate/keelstate/raftfsm"
 )
@@ -208,6 +209,19 @@ func (r *Reader) Owners(ctx context.Context, id engine.FamilyID) (owners []state
 		}
 	}
 	return owners, nil
+}
+
+// Spans returns those that a job has stored.
+func (r *Reader) Spans(id engine.FamilyID) (owner.Spans, error) {
+	spans := owner.Spans{}
+	for _, p := range r.parts {
+		if d := p.view.Declaration(id); d != nil {
+			if err := p.view.Layout().EachSpan(p.view.Engine(), d, p.Range, spans.Add); err != nil {
+				return nil, fmt.Errorf("shard %s: %w", p.view.Group, err)
+			}
+		}
+	}
+	return spans, nil
 }
 
 func (r *Reader) unexpired(v *raftfsm.ReadView, d *state.Declaration) engine.Reader {

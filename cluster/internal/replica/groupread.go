@@ -27,7 +27,7 @@ func (r *Replica) prepareQuery(ctx context.Context, route Route, q *state.Query,
 	switch {
 	case q.Kind == state.QueryChanges && q.Groups != nil: // its expiry times need no clock
 		return r.declareFeed(ctx, route, &q.Groups.Feed)
-	case q.Kind == state.QueryDueTimers:
+	case q.Kind.OfTimers():
 		d := r.machine.Header().Declaration(q.State)
 		expiry.atLeader, expiry.needsTick = true, expiry.needsTick || d != nil && d.Kind == state.KindProcessingTimers
 	}

@@ -184,6 +184,9 @@ func (r *Replica) admit(ctx context.Context, route Route, req *raftfsm.Request) 
 			}
 		}
 	}
+	if err := checkPartitionVersion(v, req); err != nil {
+		return w, err
+	}
 	if req, err = joinsForVersion(v, req); err != nil {
 		return w, err
 	}

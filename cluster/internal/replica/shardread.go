@@ -203,7 +203,7 @@ func answerQueries(readMany func([]*state.Query) ([]state.Answer, []error), quer
 }
 
 func answerBytes(a *state.Answer) int {
-	n := len(a.Value)
+	n := len(a.Value) + len(a.ReadSet)
 	if a.Groups != nil {
 		n += a.Groups.Bytes
 	}

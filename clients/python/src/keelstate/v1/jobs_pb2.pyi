@@ -102,18 +102,20 @@ class Ownership(_message.Message):
     def __init__(self, job: _Optional[int] = ..., worker: _Optional[int] = ..., token: _Optional[int] = ..., step: _Optional[int] = ..., positions: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class Timer(_message.Message):
-    __slots__ = ["key", "key_group", "namespace", "time_ms", "version"]
+    __slots__ = ["key", "key_group", "namespace", "partition", "time_ms", "version"]
     KEY_FIELD_NUMBER: _ClassVar[int]
     KEY_GROUP_FIELD_NUMBER: _ClassVar[int]
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
     TIME_MS_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     key: bytes
     key_group: int
     namespace: bytes
+    partition: int
     time_ms: int
     version: int
-    def __init__(self, key_group: _Optional[int] = ..., key: _Optional[bytes] = ..., namespace: _Optional[bytes] = ..., time_ms: _Optional[int] = ..., version: _Optional[int] = ...) -> None: ...
+    def __init__(self, key_group: _Optional[int] = ..., key: _Optional[bytes] = ..., namespace: _Optional[bytes] = ..., time_ms: _Optional[int] = ..., version: _Optional[int] = ..., partition: _Optional[int] = ...) -> None: ...
 
 class FeedStart(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = []

@@ -29,6 +29,7 @@ MUTATION_OP_MAP_REMOVE: MutationOp
 MUTATION_OP_MAP_REMOVE_RANGE: MutationOp
 MUTATION_OP_MERGE_ACCUMULATOR: MutationOp
 MUTATION_OP_MERGE_NAMESPACES: MutationOp
+MUTATION_OP_SPAN: MutationOp
 MUTATION_OP_TIMER_CONSUME: MutationOp
 MUTATION_OP_TIMER_DELETE: MutationOp
 MUTATION_OP_TIMER_SET: MutationOp
@@ -39,6 +40,7 @@ PRECONDITION_KIND_ABSENT: PreconditionKind
 PRECONDITION_KIND_EQUAL: PreconditionKind
 PRECONDITION_KIND_NULL: PreconditionKind
 PRECONDITION_KIND_PRESENT: PreconditionKind
+PRECONDITION_KIND_UNCHANGED: PreconditionKind
 PRECONDITION_KIND_UNSPECIFIED: PreconditionKind
 PRECONDITION_KIND_VERSION: PreconditionKind
 QUERY_KIND_ACCUMULATOR: QueryKind
@@ -52,11 +54,13 @@ QUERY_KIND_IS_EMPTY: QueryKind
 QUERY_KIND_OWNERS: QueryKind
 QUERY_KIND_PAGE: QueryKind
 QUERY_KIND_RANGE: QueryKind
+QUERY_KIND_SPANS: QueryKind
+QUERY_KIND_SWEEP_TIMERS: QueryKind
 QUERY_KIND_UNSPECIFIED: QueryKind
 QUERY_KIND_WATERMARK: QueryKind
 
 class Answer(_message.Message):
-    __slots__ = ["changes", "elements", "entries", "error", "event_time_ms", "feed_position", "found", "key_groups", "more", "next", "null", "owners", "timers", "value", "version"]
+    __slots__ = ["changes", "elements", "entries", "error", "event_time_ms", "feed_position", "found", "key_groups", "more", "next", "null", "owners", "read_set", "timers", "value", "version"]
     CHANGES_FIELD_NUMBER: _ClassVar[int]
     ELEMENTS_FIELD_NUMBER: _ClassVar[int]
     ENTRIES_FIELD_NUMBER: _ClassVar[int]
@@ -69,6 +73,7 @@ class Answer(_message.Message):
     NEXT_FIELD_NUMBER: _ClassVar[int]
     NULL_FIELD_NUMBER: _ClassVar[int]
     OWNERS_FIELD_NUMBER: _ClassVar[int]
+    READ_SET_FIELD_NUMBER: _ClassVar[int]
     TIMERS_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
@@ -84,10 +89,11 @@ class Answer(_message.Message):
     next: bytes
     null: bool
     owners: _containers.RepeatedCompositeFieldContainer[_jobs_pb2.GroupOwner]
+    read_set: bytes
     timers: _containers.RepeatedCompositeFieldContainer[_jobs_pb2.Timer]
     value: bytes
     version: int
-    def __init__(self, found: bool = ..., null: bool = ..., value: _Optional[bytes] = ..., version: _Optional[int] = ..., elements: _Optional[_Iterable[bytes]] = ..., entries: _Optional[_Iterable[_Union[MapEntry, _Mapping]]] = ..., next: _Optional[bytes] = ..., error: _Optional[_Union[_common_pb2.ErrorDetail, _Mapping]] = ..., event_time_ms: _Optional[int] = ..., key_groups: _Optional[_Union[_common_pb2.Range, _Mapping]] = ..., owners: _Optional[_Iterable[_Union[_jobs_pb2.GroupOwner, _Mapping]]] = ..., timers: _Optional[_Iterable[_Union[_jobs_pb2.Timer, _Mapping]]] = ..., changes: _Optional[_Iterable[_Union[_jobs_pb2.Change, _Mapping]]] = ..., feed_position: _Optional[_Union[_jobs_pb2.FeedPosition, _Mapping]] = ..., more: bool = ...) -> None: ...
+    def __init__(self, found: bool = ..., null: bool = ..., value: _Optional[bytes] = ..., version: _Optional[int] = ..., elements: _Optional[_Iterable[bytes]] = ..., entries: _Optional[_Iterable[_Union[MapEntry, _Mapping]]] = ..., next: _Optional[bytes] = ..., error: _Optional[_Union[_common_pb2.ErrorDetail, _Mapping]] = ..., event_time_ms: _Optional[int] = ..., key_groups: _Optional[_Union[_common_pb2.Range, _Mapping]] = ..., owners: _Optional[_Iterable[_Union[_jobs_pb2.GroupOwner, _Mapping]]] = ..., timers: _Optional[_Iterable[_Union[_jobs_pb2.Timer, _Mapping]]] = ..., changes: _Optional[_Iterable[_Union[_jobs_pb2.Change, _Mapping]]] = ..., feed_position: _Optional[_Union[_jobs_pb2.FeedPosition, _Mapping]] = ..., more: bool = ..., read_set: _Optional[bytes] = ...) -> None: ...
 
 class BranchCall(_message.Message):
     __slots__ = ["branch", "label", "mark", "origin", "writes"]
@@ -194,7 +200,7 @@ class MapEntry(_message.Message):
     def __init__(self, user_key: _Optional[bytes] = ..., null: bool = ..., value: _Optional[bytes] = ..., version: _Optional[int] = ...) -> None: ...
 
 class Mutation(_message.Message):
-    __slots__ = ["branch", "count", "elements", "entries", "event_time_ms", "follows", "key", "key_group", "key_range", "namespace", "null_elements", "op", "ordinal", "position", "records", "sources", "state", "time_ms", "value", "version"]
+    __slots__ = ["branch", "count", "elements", "entries", "event_time_ms", "follows", "key", "key_group", "key_range", "namespace", "null_elements", "op", "ordinal", "partition", "position", "records", "sources", "state", "time_ms", "value", "version"]
     BRANCH_FIELD_NUMBER: _ClassVar[int]
     COUNT_FIELD_NUMBER: _ClassVar[int]
     ELEMENTS_FIELD_NUMBER: _ClassVar[int]
@@ -208,6 +214,7 @@ class Mutation(_message.Message):
     NULL_ELEMENTS_FIELD_NUMBER: _ClassVar[int]
     OP_FIELD_NUMBER: _ClassVar[int]
     ORDINAL_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
     POSITION_FIELD_NUMBER: _ClassVar[int]
     RECORDS_FIELD_NUMBER: _ClassVar[int]
     SOURCES_FIELD_NUMBER: _ClassVar[int]
@@ -228,6 +235,7 @@ class Mutation(_message.Message):
     null_elements: _containers.RepeatedScalarFieldContainer[int]
     op: MutationOp
     ordinal: int
+    partition: int
     position: int
     records: _containers.RepeatedCompositeFieldContainer[JoinRecord]
     sources: _containers.RepeatedCompositeFieldContainer[NamespaceRef]
@@ -235,7 +243,7 @@ class Mutation(_message.Message):
     time_ms: int
     value: bytes
     version: int
-    def __init__(self, ordinal: _Optional[int] = ..., state: _Optional[int] = ..., op: _Optional[_Union[MutationOp, str]] = ..., key: _Optional[bytes] = ..., namespace: _Optional[_Union[Namespace, _Mapping]] = ..., value: _Optional[bytes] = ..., elements: _Optional[_Iterable[bytes]] = ..., entries: _Optional[_Iterable[_Union[MapEntry, _Mapping]]] = ..., sources: _Optional[_Iterable[_Union[NamespaceRef, _Mapping]]] = ..., null_elements: _Optional[_Iterable[int]] = ..., event_time_ms: _Optional[int] = ..., records: _Optional[_Iterable[_Union[JoinRecord, _Mapping]]] = ..., branch: _Optional[_Union[BranchCall, _Mapping]] = ..., follows: _Optional[int] = ..., position: _Optional[int] = ..., key_group: _Optional[int] = ..., key_range: _Optional[_Union[KeyRange, _Mapping]] = ..., count: _Optional[int] = ..., time_ms: _Optional[int] = ..., version: _Optional[int] = ...) -> None: ...
+    def __init__(self, ordinal: _Optional[int] = ..., state: _Optional[int] = ..., op: _Optional[_Union[MutationOp, str]] = ..., key: _Optional[bytes] = ..., namespace: _Optional[_Union[Namespace, _Mapping]] = ..., value: _Optional[bytes] = ..., elements: _Optional[_Iterable[bytes]] = ..., entries: _Optional[_Iterable[_Union[MapEntry, _Mapping]]] = ..., sources: _Optional[_Iterable[_Union[NamespaceRef, _Mapping]]] = ..., null_elements: _Optional[_Iterable[int]] = ..., event_time_ms: _Optional[int] = ..., records: _Optional[_Iterable[_Union[JoinRecord, _Mapping]]] = ..., branch: _Optional[_Union[BranchCall, _Mapping]] = ..., follows: _Optional[int] = ..., position: _Optional[int] = ..., key_group: _Optional[int] = ..., key_range: _Optional[_Union[KeyRange, _Mapping]] = ..., count: _Optional[int] = ..., time_ms: _Optional[int] = ..., version: _Optional[int] = ..., partition: _Optional[int] = ...) -> None: ...
 
 class Namespace(_message.Message):
     __slots__ = ["value"]
@@ -270,7 +278,7 @@ class Precondition(_message.Message):
     def __init__(self, state: _Optional[int] = ..., kind: _Optional[_Union[PreconditionKind, str]] = ..., key: _Optional[bytes] = ..., namespace: _Optional[_Union[Namespace, _Mapping]] = ..., has_user_key: bool = ..., user_key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., version: _Optional[int] = ...) -> None: ...
 
 class Query(_message.Message):
-    __slots__ = ["branch", "cursor", "feed_position", "feed_start", "key", "key_groups", "key_range", "keys_only", "kind", "limit", "namespace", "page_bytes", "reverse", "state", "user_key", "watermark_ms"]
+    __slots__ = ["branch", "cursor", "feed_position", "feed_start", "key", "key_groups", "key_range", "keys_only", "kind", "limit", "namespace", "page_bytes", "reverse", "state", "tentative", "timer_share", "user_key", "watermark_ms"]
     BRANCH_FIELD_NUMBER: _ClassVar[int]
     CURSOR_FIELD_NUMBER: _ClassVar[int]
     FEED_POSITION_FIELD_NUMBER: _ClassVar[int]
@@ -285,6 +293,8 @@ class Query(_message.Message):
     PAGE_BYTES_FIELD_NUMBER: _ClassVar[int]
     REVERSE_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
+    TENTATIVE_FIELD_NUMBER: _ClassVar[int]
+    TIMER_SHARE_FIELD_NUMBER: _ClassVar[int]
     USER_KEY_FIELD_NUMBER: _ClassVar[int]
     WATERMARK_MS_FIELD_NUMBER: _ClassVar[int]
     branch: BranchQuery
@@ -301,9 +311,11 @@ class Query(_message.Message):
     page_bytes: int
     reverse: bool
     state: int
+    tentative: Tentative
+    timer_share: TimerShare
     user_key: bytes
     watermark_ms: int
-    def __init__(self, state: _Optional[int] = ..., kind: _Optional[_Union[QueryKind, str]] = ..., key: _Optional[bytes] = ..., namespace: _Optional[_Union[Namespace, _Mapping]] = ..., user_key: _Optional[bytes] = ..., cursor: _Optional[bytes] = ..., limit: _Optional[int] = ..., page_bytes: _Optional[int] = ..., keys_only: bool = ..., branch: _Optional[_Union[BranchQuery, _Mapping]] = ..., key_range: _Optional[_Union[KeyRange, _Mapping]] = ..., reverse: bool = ..., key_groups: _Optional[_Union[_common_pb2.Range, _Mapping]] = ..., watermark_ms: _Optional[int] = ..., feed_start: _Optional[_Union[_jobs_pb2.FeedStart, str]] = ..., feed_position: _Optional[_Union[_jobs_pb2.FeedPosition, _Mapping]] = ...) -> None: ...
+    def __init__(self, state: _Optional[int] = ..., kind: _Optional[_Union[QueryKind, str]] = ..., key: _Optional[bytes] = ..., namespace: _Optional[_Union[Namespace, _Mapping]] = ..., user_key: _Optional[bytes] = ..., cursor: _Optional[bytes] = ..., limit: _Optional[int] = ..., page_bytes: _Optional[int] = ..., keys_only: bool = ..., branch: _Optional[_Union[BranchQuery, _Mapping]] = ..., key_range: _Optional[_Union[KeyRange, _Mapping]] = ..., reverse: bool = ..., key_groups: _Optional[_Union[_common_pb2.Range, _Mapping]] = ..., watermark_ms: _Optional[int] = ..., feed_start: _Optional[_Union[_jobs_pb2.FeedStart, str]] = ..., feed_position: _Optional[_Union[_jobs_pb2.FeedPosition, _Mapping]] = ..., tentative: _Optional[_Union[Tentative, _Mapping]] = ..., timer_share: _Optional[_Union[TimerShare, _Mapping]] = ...) -> None: ...
 
 class ReadBatch(_message.Message):
     __slots__ = ["requests"]
@@ -434,6 +446,20 @@ class ScanRequest(_message.Message):
     shard: int
     state: int
     def __init__(self, shard: _Optional[int] = ..., epoch: _Optional[int] = ..., incarnation: _Optional[int] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., state: _Optional[int] = ..., range: _Optional[_Union[_common_pb2.Range, _Mapping]] = ..., filter_namespace: bool = ..., namespace: _Optional[_Union[Namespace, _Mapping]] = ..., keys_only: bool = ..., page_items: _Optional[int] = ..., page_bytes: _Optional[int] = ..., limit: _Optional[int] = ..., cursor: _Optional[bytes] = ..., filter_key: bool = ..., key: _Optional[bytes] = ..., metadata_revision: _Optional[int] = ..., replica: _Optional[_Union[ReplicaRead, _Mapping]] = ..., peek: bool = ..., holders: bool = ..., key_range: _Optional[_Union[KeyRange, _Mapping]] = ..., reverse: bool = ..., expiry: bool = ...) -> None: ...
+
+class Tentative(_message.Message):
+    __slots__ = ["mutations"]
+    MUTATIONS_FIELD_NUMBER: _ClassVar[int]
+    mutations: _containers.RepeatedCompositeFieldContainer[Mutation]
+    def __init__(self, mutations: _Optional[_Iterable[_Union[Mutation, _Mapping]]] = ...) -> None: ...
+
+class TimerShare(_message.Message):
+    __slots__ = ["of", "partitions"]
+    OF_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    of: int
+    partitions: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, partitions: _Optional[_Iterable[int]] = ..., of: _Optional[int] = ...) -> None: ...
 
 class WriteBatch(_message.Message):
     __slots__ = ["requests"]
