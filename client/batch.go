@@ -166,6 +166,9 @@ func (b *Batch) Start(ctx context.Context) *Pending {
 }
 
 func (b *Batch) start(ctx context.Context, during *era) *Pending {
+	if call := b.client.interceptor(ctx); call != nil {
+		return &Pending{client: b.client, era: during, err: b.writeThrough(ctx, call)}
+	}
 	if b.owned != nil {
 		return b.owned.owner.start(ctx, b, during)
 	}
@@ -225,6 +228,9 @@ func (c *Client) collect(ctx context.Context, parts []*part, r *Result) {
 
 // Commit is Start and Wait.
 func (b *Batch) Commit(ctx context.Context) (_ Result, err error) {
+	if call := b.client.interceptor(ctx); call != nil {
+		return Result{}, b.writeThrough(ctx, call)
+	}
 	defer b.client.ended(ctx, observe.Write, b.client.metrics.Now(), &err)
 	ctx, cancel := b.client.bounded(ctx)
 	defer cancel()

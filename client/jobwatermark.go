@@ -65,16 +65,25 @@ func (o *Owner) Watermark() (time.Time, error) {
 
 // Watermark is Owner.Watermark for what all key groups have stored. It is zero until every worker has one.
 func (j *Job) Watermark(ctx context.Context) (time.Time, error) {
-	s, err := j.survey(ctx)
-	return watermarkTime(s.Watermark()), err
+	t, _, err := j.watermark(ctx)
+	return t, err
 }
 
-func (j *Job) survey(ctx context.Context) (owner.Survey, error) {
-	stored, err := j.stored(atLeader(ctx), KeyGroups{})
-	if err != nil {
-		return owner.Survey{}, err
+// watermark also says whether the job stores any.
+func (j *Job) watermark(ctx context.Context) (_ time.Time, stores bool, _ error) {
+	spans, err := j.spans(atLeader(ctx))
+	if len(spans) > 0 {
+		return watermarkTime(spans.Reached(j.h.client.topo.Load().table.M())), true, nil
 	}
-	return stored.survey(0)
+	var stored *progress
+	if err == nil {
+		stored, err = j.stored(atLeader(ctx), KeyGroups{})
+	}
+	if err != nil {
+		return time.Time{}, false, err
+	}
+	s, err := stored.survey(0)
+	return watermarkTime(s.Watermark()), s.HasWatermarks(), err
 }
 
 // AdvanceWatermark lets the keyspace's states expire as far as is safe: up to the Watermark of this
@@ -112,14 +121,14 @@ func (c *Client) slowestJob(ctx context.Context, states []Declaration, own uint3
 		if d.Kind != KindJob {
 			continue
 		}
-		s, err := (&Job{handle{client: c, decl: d}}).survey(ctx)
-		if d.ID != own && (errors.Is(err, ErrInvalid) || err == nil && !s.HasWatermarks()) {
+		reached, stores, err := (&Job{handle{client: c, decl: d}}).watermark(ctx)
+		if d.ID != own && (errors.Is(err, ErrInvalid) || err == nil && !stores) {
 			continue // it has positions of its own, or only offsets
 		}
 		if err != nil {
 			return "", time.Time{}, err
 		}
-		if reached := watermarkTime(s.Watermark()); name == "" || reached.Before(t) {
+		if name == "" || reached.Before(t) {
 			name, t = d.Name, reached
 		}
 	}

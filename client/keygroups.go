@@ -81,7 +81,7 @@ func (c *Client) askGroups(ctx context.Context, q *keelstatepb.Query, groups Key
 		return groupAnswer{}, e
 	}
 	a := groupAnswer{res.Answers[0], KeyGroups{Lo: groups.Lo, Hi: keygroup.Group(res.Answers[0].GetKeyGroups().GetHi())}, tokenOf(res.GetToken())}
-	if a.covered.Empty() || a.covered.Hi > groups.Hi {
+	if a.covered.Empty() && len(a.GetNext()) == 0 || a.covered.Hi > groups.Hi {
 		return groupAnswer{}, newError(ErrInternal, OutcomeNotApplied, "the node answered for other key groups")
 	}
 	return a, nil

@@ -171,10 +171,7 @@ func (h *handle) readRange(ctx context.Context, key any, w *keelstatepb.KeyRange
 			yield(nil, err)
 			return
 		}
-		page := a.GetEntries()
-		for _, e := range a.GetElements() {
-			page = append(page, &keelstatepb.MapEntry{Value: e})
-		}
+		page := entriesOf(a)
 		if len(a.GetNext()) == 0 || len(page) == limit {
 			for i := 0; i < len(page) && yield(page[i], nil); i++ {
 			}
@@ -191,6 +188,14 @@ func (h *handle) readRange(ctx context.Context, key any, w *keelstatepb.KeyRange
 			}
 		}
 	}
+}
+
+func entriesOf(a *keelstatepb.Answer) []*keelstatepb.MapEntry {
+	page := a.GetEntries()
+	for _, e := range a.GetElements() {
+		page = append(page, &keelstatepb.MapEntry{Value: e})
+	}
+	return page
 }
 
 // decoded converts the items of a sequence. It ends after the first error.

@@ -27,6 +27,17 @@ func updateAccumulators[T any](ctx context.Context, turns *keyTurns, key any, ce
 	// A stale read could show nothing to write, and no condition would check that.
 	ctx, cancel := c.bounded(atLeader(ctx))
 	defer cancel()
+	if c.interceptor(ctx) != nil { // the consumer checks what was read
+		read, err := readAccumulators(ctx, key, cells)
+		var ops []Mutation
+		if err == nil {
+			ops, err = plan(read)
+		}
+		if err == nil {
+			_, err = c.Batch().Add(ops...).Commit(ctx)
+		}
+		return Token{}, err
+	}
 	release, err := turns.take(ctx, string(cl.key))
 	if err != nil {
 		return Token{}, err

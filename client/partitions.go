@@ -26,6 +26,9 @@ type Partition struct {
 
 // Partitions lists the partitions that any of the key groups has stored, by name.
 func (j *Job) Partitions(ctx context.Context, groups KeyGroups) ([]Partition, error) {
+	if partitions, err := j.spanPartitions(ctx, groups); err != nil || len(partitions) > 0 {
+		return partitions, err
+	}
 	stored, err := j.stored(ctx, groups)
 	if err != nil {
 		return nil, err

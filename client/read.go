@@ -119,6 +119,9 @@ func querySize(q *keelstatepb.Query) int {
 	if q.Branch != nil {
 		size += proto.Size(q.Branch)
 	}
+	if q.Tentative != nil {
+		size += proto.Size(q.Tentative)
+	}
 	if q.KeyRange != nil || q.FeedPosition != nil {
 		size += proto.Size(q.KeyRange) + proto.Size(q.FeedPosition)
 	}
@@ -210,6 +213,10 @@ func (c *Client) queryOnce(ctx context.Context, groups keygroup.Range, queries [
 
 // ask runs one query.
 func (c *Client) ask(ctx context.Context, cl *cell, q *keelstatepb.Query) (_ *keelstatepb.Answer, _ Token, err error) {
+	if call := c.interceptor(ctx); call != nil {
+		a, err := c.readThrough(call, cl, q)
+		return a, Token{}, err
+	}
 	defer c.ended(ctx, observe.Read, c.metrics.Now(), &err)
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()
@@ -267,6 +274,9 @@ func (b *ReadBatch) add(cl cell, q *keelstatepb.Query, answer func(*keelstatepb.
 // Do asks. Errors of single queries are in their futures; the error returned is
 // the first of all.
 func (b *ReadBatch) Do(ctx context.Context) (err error) {
+	if call := b.client.interceptor(ctx); call != nil {
+		return b.readThrough(call)
+	}
 	defer b.client.ended(ctx, observe.Read, b.client.metrics.Now(), &err)
 	if b.err != nil {
 		return b.fail(harmless(b.err))

@@ -43,6 +43,9 @@ func (c *Client) scanCell(ctx context.Context, cl cell, keysOnly bool, limit uin
 // a later instant, but of the same incarnation: a rollback ends the scan, which would
 // otherwise join what was with what is.
 func (c *Client) scanGroups(ctx context.Context, req *keelstatepb.ScanRequest, rest keygroup.Range) iter.Seq2[*keelstatepb.ScanItem, error] {
+	if call := c.interceptor(ctx); call != nil && req.FilterKey {
+		return scanThrough(call, req, rest.Lo)
+	}
 	return func(yield func(*keelstatepb.ScanItem, error) bool) {
 		limit := req.Limit
 		last := false // a page without a cursor came: nothing follows it in this shard

@@ -205,7 +205,8 @@ func copyMutationTo(to, m *keelstatepb.Mutation, i uint32) *keelstatepb.Mutation
 	*to = keelstatepb.Mutation{Ordinal: i, State: m.State, Op: m.Op, Key: m.Key, Namespace: m.Namespace,
 		Value: m.Value, Elements: m.Elements, Entries: m.Entries, Sources: m.Sources, NullElements: m.NullElements,
 		EventTimeMs: m.EventTimeMs, Records: m.Records, Branch: m.Branch, Follows: m.Follows, Position: m.Position,
-		KeyGroup: m.KeyGroup, KeyRange: m.KeyRange, Count: m.Count, TimeMs: m.TimeMs, Version: m.Version}
+		KeyGroup: m.KeyGroup, KeyRange: m.KeyRange, Count: m.Count, TimeMs: m.TimeMs, Version: m.Version,
+		Partition: m.Partition}
 	return to
 }
 

@@ -105,6 +105,11 @@ func restricted() []importRule {
 		{why: "only objectstore/s3 knows minio-go", targets: []string{"github.com/minio/minio-go"}, allowed: []string{"objectstore/s3"}},
 		{why: "only cluster/gossip knows memberlist", targets: []string{"github.com/hashicorp/memberlist"}, allowed: []string{"cluster/gossip"}},
 		{why: "only commands have a command line", targets: []string{"github.com/spf13/cobra", "github.com/spf13/pflag"}, allowed: []string{"cmd", "examples", "bench"}},
+		{
+			why:     "the node and the plain client do not link Kafka",
+			targets: []string{"github.com/twmb", "client/kafka"},
+			allowed: []string{"client/kafka", "examples/kafka", "tests/broker", "bench/internal/kafkabench"},
+		},
 		// LI3
 		{
 			why:     "the client API is known to the edges only",
@@ -140,7 +145,7 @@ func mayImport() map[string][]string {
 		"internal/failpoint":              {},
 		"cluster/internal/logbridge":      {},
 		"keygroup":                        {"internal/base"},
-		"engine":                          {"internal/base", "internal/failpoint", "internal/state/branch", "internal/state/feed", "internal/state/joinfmt", "internal/state/owner", "internal/state/ttl", "internal/store/tuning", "internal/vfs", "engine", "keygroup"},
+		"engine":                          {"internal/base", "internal/failpoint", "internal/state/branch", "internal/state/feed", "internal/state/joinfmt", "internal/state/owner", "internal/state/varint", "internal/state/ttl", "internal/store/tuning", "internal/vfs", "engine", "keygroup"},
 		"objectstore":                     {"internal/base", "internal/vfs", "objectstore"},
 		"broadcast":                       {"internal/base", "internal/state/feed", "internal/state/schema", "internal/state/ttl", "internal/store/tuning", "broadcast", "keygroup"},
 		"snapshot":                        {"internal", "snapshot", "engine", "objectstore", "keygroup"},
@@ -211,7 +216,7 @@ func mayImport() map[string][]string {
 		"internal/quota": {"internal/base", "internal/jobs/flinkfmt", "internal/state/feed", "internal/state/nonkeyed",
 			"internal/net/leaders", "broadcast", "raftfsm", "engine/state"},
 		"internal/jobs": {"internal/base", "internal/jobs", "internal/state/branch", "broadcast", "raftfsm",
-			"engine", "keygroup", "internal/net/leaders"},
+			"engine", "keygroup", "internal/net/leaders", "internal/state/owner"},
 		"internal/jobs/flinkfmt":    {"internal/base"},
 		"cluster/internal/disk":     {"internal", "cluster/internal/datadir", "raftfsm", "engine"},
 		"cluster/internal/addrbook": {"internal/base", "cluster/internal/datadir"},

@@ -22,7 +22,7 @@ func TestPositionsKeepTheirReleasedFormatBelowVersion5(t *testing.T) {
 	}
 	declared := o.DeclarePartitions(ctx, map[string]keel.KeyGroups{"p": {}})
 	_, marked := o.Batch().Idle("p").Commit(ctx)
-	for _, err := range []error{declared, marked} {
+	for _, err := range []error{declared, marked, job.ReplaceSpans(ctx, "p", keel.Span{})} {
 		if !errors.Is(err, keel.ErrPrecondition) || !strings.Contains(err.Error(), "upgrade finalize") {
 			t.Errorf("got %v", err)
 		}

@@ -1,0 +1,92 @@
+package consume_test
+
+import (
+	"context"
+	"errors"
+	"io"
+	"strings"
+	"testing"
+	"time"
+
+	keel "github.com/keelstate/keelstate/client"
+	"github.com/keelstate/keelstate/client/internal/consume"
+	"github.com/keelstate/keelstate/client/keeltest/cluster"
+)
+
+func (k *kit) wantStop(cause error, texts ...string) {
+	k.t.Helper()
+	err := k.fail(0)
+	for _, text := range texts {
+		if !errors.Is(err, cause) || !strings.Contains(err.Error(), text) {
+			k.t.Errorf("got %v, want %v with %q", err, cause, text)
+		}
+	}
+}
+
+func TestProblemStopsTheWorkerUntilItIsAccepted(t *testing.T) {
+	for cause, c := range map[error]struct {
+		spoil func(*kit)
+		reset string
+		count int
+	}{
+		errNoKey:             {func(k *kit) { k.records[0][2].key = "" }, "3", 3},
+		consume.ErrRemoved:   {func(k *kit) { k.start = 3 }, "3", 3},
+		consume.ErrRecreated: {func(k *kit) { k.id = "second" }, "0", 6},
+	} {
+		t.Run(cause.Error(), func(t *testing.T) {
+			k := newKit(t, 1, cluster.Options{})
+			count := k.counting()
+			k.produce(0, event{"a", 1}, event{"a", 2})
+			w := k.run(0)
+			k.awaitEnd()
+			w.stop()
+			k.produce(0, event{"a", 3}, event{"a", 4})
+			c.spoil(k)
+			for range 2 {
+				k.wantStop(cause, "topic t, partition 0, offset 2", "keelctl job reset k job t-0 --offset "+c.reset)
+			}
+			problems := 0
+			k.options.OnProblem = func(context.Context, *consume.Problem) error { problems++; return nil }
+			w = k.run(0)
+			k.awaitEnd()
+			w.stop()
+			k.want("problems and count", []any{problems, must(count.Load(t.Context(), "a")).Value}, []int{1, c.count})
+		})
+	}
+}
+
+func TestFailedFunctionStoresAllBeforeItAndNothingOfItsRecord(t *testing.T) {
+	k := newKit(t, 1, cluster.Options{})
+	count, counting := k.counting(), k.onRecord
+	timers := must(keel.DeclareEventTimers(t.Context(), k.space, "timers"))
+	large := must(keel.DeclareValue(t.Context(), k.space, "large", keel.Bytes))
+	k.produce(0, event{"a", 0}, event{"b", 1}, event{"a", 2}, event{"a", 3})
+	for text, c := range map[string]struct {
+		cause error
+		do    func(context.Context) // it ignores errors
+	}{
+		"panic: EOF":  {consume.ErrFunction, func(context.Context) { panic(io.EOF) }},
+		"only under":  {keel.ErrInvalid, func(ctx context.Context) { _, _ = count.Set(ctx, "b", 9) }},
+		"cannot be a": {keel.ErrInvalid, func(ctx context.Context) { _, _, _ = count.Get(ctx, 1.5) }},
+		"never fire":  {keel.ErrInvalid, func(ctx context.Context) { _, _ = timers.Set(ctx, "a", time.Now()) }},
+		"cluster refuse": {keel.ErrTooLarge, func(ctx context.Context) {
+			_, _ = large.Set(ctx, "a", make([]byte, 5<<20))
+		}},
+		"condition": {keel.ErrInvalid, func(ctx context.Context) {
+			_, _, _ = count.CompareAndSet(ctx, "a", 9, count.IfPresent("a"))
+		}},
+	} {
+		k.onRecord = func(ctx context.Context, e event) error {
+			if must(0, counting(ctx, e)); e.n == 2 {
+				c.do(ctx)
+			}
+			return nil
+		}
+		k.wantStop(c.cause, "partition 0, offset 2", text)
+		k.want(text, []any{k.offsets(), must(count.Load(t.Context(), "a")).Value}, "[[2] 1]")
+	}
+	k.options.Topic = "other"
+	if err := k.fail(0); err == nil || !strings.Contains(err.Error(), "use another group") {
+		t.Errorf("with another topic: %v", err)
+	}
+}
