@@ -107,6 +107,10 @@ func (p *dropPlan) countPositions(ctx context.Context, space *keel.Keyspace) {
 	if err != nil {
 		return
 	}
+	if spans, err := job.Spans(ctx); len(spans) > 0 { // they cover all key groups
+		countUpTo(p, listed(make([]struct{}, spans[len(spans)-1].KeyGroups.Hi), err))
+		return
+	}
 	owners, err := job.Owners(ctx, keel.KeyGroups{})
 	countUpTo(p, listed(slices.DeleteFunc(owners, func(o keel.GroupOwner) bool { return len(o.Position) == 0 }), err))
 }

@@ -119,7 +119,7 @@ func TestExportRoundTripKeepsEveryKind(t *testing.T) {
 	to.expect(file, "import - --dry-run", exitDone, "")
 	to.expect("", "export k", exitNotFound, "")
 	to.expect("", "import -", exitFailed, "empty")
-	to.expect(`{"keelstate":"export","version":3}`, "import -", exitFailed, "versions 1 and 2 only")
+	to.expect(`{"keelstate":"export","version":4}`, "import -", exitFailed, "versions 1 to 3 only")
 	to.expect(strings.TrimSuffix(file, `{"end":true}`+"\n"), "import -", exitUnknown, "incomplete")
 	to.expect(file, "import - -o jsonl", exitDone, `"imported":0`)
 	to.do("state watermark k 2020-01-01T00:00:00Z") // the imported records are newer

@@ -112,6 +112,11 @@ func (t *target) ownerRecord(r ownedRange) (_ record, err error) {
 }
 
 func showJob(ctx context.Context, t *target, job *keel.Job) error {
+	if spans, err := job.Spans(ctx); err != nil {
+		return err
+	} else if len(spans) > 0 {
+		return showSpans(t, spans)
+	}
 	owners, err := job.Owners(ctx, t.groups)
 	if err == nil && t.groups.Empty() {
 		t.groups, err = t.client.Share(ctx, 0, 1)
@@ -141,6 +146,9 @@ func perhapsInPart(err error) error {
 }
 
 func fenceJob(ctx context.Context, t *target, job *keel.Job) error {
+	if err := refuseFencingConsumer(ctx, job); err != nil {
+		return err
+	}
 	o, err := job.Acquire(ctx, t.groups, fenceLabel)
 	if err != nil {
 		return perhapsInPart(err)

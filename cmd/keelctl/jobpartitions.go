@@ -45,7 +45,7 @@ func (a *app) jobForget() *cobra.Command {
 		Long: `forget removes the offsets and watermarks of partitions. If a worker reads one of
 them again, its records are applied again.`,
 		Example: "  keelctl job forget shop billing 2026-01-30.csv 2026-01-31.csv --yes",
-	}, "forgetting", func(ctx context.Context, o *keel.Owner, names []string) error {
+	}, "forgetting", func(ctx context.Context, o partitionEditor, names []string) error {
 		return o.ForgetPartitions(ctx, names...)
 	})
 }
@@ -58,7 +58,7 @@ func (a *app) jobReset() *cobra.Command {
 		Long: `reset sets a partition's offset and removes its watermark. Records from the offset
 on are applied even if they have been before, and earlier ones never are.`,
 		Example: "  keelctl job reset shop billing orders-3 --offset 0 --yes",
-	}, "resetting", func(ctx context.Context, o *keel.Owner, names []string) error {
+	}, "resetting", func(ctx context.Context, o partitionEditor, names []string) error {
 		return o.ResetPartition(ctx, names[0], offset)
 	})
 	c.Flags().Uint64Var(&offset, "offset", 0, "the offset of the next record to apply")
@@ -73,12 +73,13 @@ on are applied even if they have been before, and earlier ones never are.`,
 
 // partitionEdit completes a command that changes the partitions which follow the job in its arguments.
 func (a *app) partitionEdit(c *cobra.Command, doing string,
-	edit func(context.Context, *keel.Owner, []string) error) *cobra.Command {
+	edit func(context.Context, partitionEditor, []string) error) *cobra.Command {
 	var yes, dry bool
 	c.Long += `
 
 It fences the job's workers, which would otherwise store their own offsets again, so
-start them anew afterwards. It prints the partitions as they were before.`
+start them anew afterwards. Stop the workers of a Kafka consumer first. It prints the
+partitions as they were before.`
 	c.ValidArgsFunction = a.completeStates
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		job, before, err := a.findPartitions(cmd.Context(), args[0], args[1], args[2:])
@@ -95,7 +96,7 @@ start them anew afterwards. It prints the partitions as they were before.`
 		}
 		ctx, cancel := a.bounded(cmd.Context())
 		defer cancel()
-		o, err := job.Acquire(ctx, keel.KeyGroups{}, cmd.CommandPath())
+		o, err := editorOf(ctx, job, cmd.CommandPath())
 		if err == nil {
 			err = edit(ctx, o, args[2:])
 		}

@@ -72,10 +72,17 @@ func (ex *Exporter) JSONLines(ctx context.Context) error {
 	if len(ex.jobs) > 0 || slices.ContainsFunc(ex.keyed, needsJobsVersion) {
 		version = jobsVersion
 	}
+	spans, err := ex.readSpans(ctx)
+	if err != nil {
+		return err
+	}
+	if len(spans) > 0 {
+		version = spansVersion
+	}
 	if err := ex.heading(heading{Keelstate: "export", Version: version, Lacks: ex.Lacks, Omits: strings.Join(ex.Omitted, ", ")}); err != nil {
 		return err
 	}
-	positions, err := ex.writeJobs(ctx)
+	positions, err := ex.writeJobs(ctx, spans)
 	if err != nil {
 		return err
 	}
@@ -96,7 +103,7 @@ func (ex *Exporter) JSONLines(ctx context.Context) error {
 			return fmt.Errorf("exporting %s: %w", s.Name, err)
 		}
 	}
-	if err := ex.checkJobsRested(ctx, positions); err != nil {
+	if err := ex.checkJobsRested(ctx, positions, spans); err != nil {
 		return err
 	}
 	return ex.heading(heading{End: true})

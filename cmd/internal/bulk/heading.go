@@ -15,6 +15,8 @@ const (
 	formatVersion = 1
 	// jobsVersion adds jobs, timers and change feeds.
 	jobsVersion = 2
+	// spansVersion adds the spans of jobs.
+	spansVersion = 3
 )
 
 var headingFields = []string{"state", "broadcast", "operatorList", "job", "end"}
@@ -102,8 +104,10 @@ func (r *jsonReader) readVersion(note func(string)) error {
 		return invalid("FILE", "it is not a JSON Lines file of keelctl export; name the state to load it into: keelctl import FILE KEYSPACE NAME")
 	}
 	version, _ := r.fields.get("version")
-	if r.hasJobs = version == fmt.Sprint(jobsVersion); !r.hasJobs && version != fmt.Sprint(formatVersion) {
-		return r.refuse(fmt.Errorf("this keelctl reads format versions %d and %d only; use the release that wrote the file", formatVersion, jobsVersion))
+	r.hasJobs = version == fmt.Sprint(jobsVersion) || version == fmt.Sprint(spansVersion)
+	if !r.hasJobs && version != fmt.Sprint(formatVersion) {
+		return r.refuse(fmt.Errorf("this keelctl reads format versions %d to %d only; use the release that wrote "+
+			"the file", formatVersion, spansVersion))
 	}
 	if lacks, _ := r.fields.get("lacks"); lacks != "" {
 		note(fmt.Sprintf("the export is partial: it lacks key groups %.500q", strings.Trim(lacks, `"`)))

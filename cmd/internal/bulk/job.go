@@ -21,11 +21,12 @@ type jobHeading struct {
 	Name     string    `json:"name"`
 	KeyType  keel.Type `json:"keyType"`
 	// KeyGroups is how many the source has. It decides which keys a position describes.
-	KeyGroups int `json:"keyGroups"`
+	KeyGroups int          `json:"keyGroups"`
+	Spans     spanHeadings `json:"spans,omitempty"`
 }
 
 func (h *jobHeading) valid() bool {
-	return h.KeyType.IsKey() && h.KeyGroups > 0 && h.KeyGroups <= keygroup.MaxM
+	return h.KeyType.IsKey() && h.KeyGroups > 0 && h.KeyGroups <= keygroup.MaxM && h.Spans.valid(h.KeyGroups)
 }
 
 func (h *jobHeading) String() string { return h.Keyspace + "/" + h.Name }
@@ -117,13 +118,15 @@ func (ex *Exporter) committed(ctx context.Context, d keel.Declaration) ([]keel.G
 }
 
 // writeJobs returns what it has written, for checkJobsRested.
-func (ex *Exporter) writeJobs(ctx context.Context) (written [][]keel.GroupOwner, _ error) {
+func (ex *Exporter) writeJobs(ctx context.Context,
+	spans map[uint32][]keel.Span) (written [][]keel.GroupOwner, _ error) {
 	for _, d := range ex.jobs {
 		owners, err := ex.committed(ctx, d)
 		if err != nil {
 			return nil, err
 		}
-		if err := ex.heading(heading{Job: &jobHeading{d.Keyspace, d.Name, d.KeyType, ex.keyGroups}}); err != nil {
+		job := &jobHeading{d.Keyspace, d.Name, d.KeyType, ex.keyGroups, spanHeadingsOf(spans[d.ID])}
+		if err := ex.heading(heading{Job: job}); err != nil {
 			return nil, err
 		}
 		for _, run := range runsOf(owners) {
@@ -140,7 +143,12 @@ func (ex *Exporter) writeJobs(ctx context.Context) (written [][]keel.GroupOwner,
 
 // checkJobsRested fails if a position was committed since writeJobs. The states may then hold
 // records that the job would apply again. The time shows a position that was stored anew.
-func (ex *Exporter) checkJobsRested(ctx context.Context, written [][]keel.GroupOwner) error {
+func (ex *Exporter) checkJobsRested(ctx context.Context, written [][]keel.GroupOwner,
+	spans map[uint32][]keel.Span) error {
+	spansNow, err := ex.readSpans(ctx)
+	if err != nil {
+		return err
+	}
 	for i, d := range ex.jobs {
 		now, err := ex.committed(ctx, d)
 		if err != nil {
@@ -148,7 +156,7 @@ func (ex *Exporter) checkJobsRested(ctx context.Context, written [][]keel.GroupO
 		}
 		if !slices.EqualFunc(written[i], now, func(a, b keel.GroupOwner) bool {
 			return a.Group == b.Group && bytes.Equal(a.Position, b.Position) && a.Committed.Equal(b.Committed)
-		}) {
+		}) || !slices.Equal(spans[d.ID], spansNow[d.ID]) {
 			return conflict(d.Keyspace+"/"+d.Name, "the job's positions moved during the export, so they do not describe the exported states; "+
 				"stop its workers and export again, export a checkpoint with keelstate-node export, or leave jobs out with --no-jobs")
 		}

@@ -2,6 +2,7 @@ package bulk
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -39,11 +40,13 @@ func (im *Importer) readJob(ctx context.Context, r *jsonReader, h *jobHeading) (
 	if err != nil {
 		return nil, err
 	}
-	if err := j.fit(keyGroups); err != nil {
+	if err := cmp.Or(j.fit(keyGroups), j.fitSpans(keyGroups)); err != nil {
 		return nil, err
 	}
-	_, err = j.missing(ctx, im.Client)
-	return j, err
+	if _, err = j.missing(ctx, im.Client); err != nil {
+		return j, err
+	}
+	return j, j.checkSpans(ctx, im.Client)
 }
 
 // fit carries the positions over to another number of key groups, where keys are grouped
@@ -132,7 +135,7 @@ func (im *Importer) writeJob(ctx context.Context, j *pendingJob) error {
 		}
 		im.Imported.Add(1)
 	}
-	return nil
+	return im.writeSpans(ctx, j)
 }
 
 // claimJob acquires key groups only if some lack their position, so a repeated import fences nobody.

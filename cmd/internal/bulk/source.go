@@ -15,6 +15,8 @@ type Source interface {
 	Each(ctx context.Context, d keel.Declaration, f func(keel.RawItem) error) error
 	// Owners is keel.Job.Owners for all key groups.
 	Owners(ctx context.Context, d keel.Declaration) ([]keel.GroupOwner, error)
+	// Spans is keel.Job.Spans.
+	Spans(ctx context.Context, d keel.Declaration) ([]keel.Span, error)
 	NonKeyedStates(ctx context.Context) ([]keel.NonKeyedState, error)
 	// Entries returns a broadcast state.
 	Entries(ctx context.Context, s keel.NonKeyedState) ([]keel.Entry[[]byte, []byte], error)

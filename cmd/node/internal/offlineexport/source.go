@@ -18,6 +18,7 @@ import (
 	"github.com/keelstate/keelstate/internal/state/feed"
 	"github.com/keelstate/keelstate/internal/state/nonkeyed"
 	"github.com/keelstate/keelstate/internal/state/ttl"
+	"github.com/keelstate/keelstate/keygroup"
 )
 
 // Source returns what a client would read from a cluster with the reader's data.
@@ -59,6 +60,20 @@ func (s source) Owners(ctx context.Context, d keel.Declaration) (out []keel.Grou
 	owners, err := s.r.Owners(ctx, engine.FamilyID(d.ID))
 	for _, o := range owners {
 		out = append(out, keel.GroupOwner{Group: uint32(o.Group), Position: o.Position})
+	}
+	return out, err
+}
+
+func (s source) Spans(ctx context.Context, d keel.Declaration) (out []keel.Span, _ error) {
+	keyGroups, err := s.KeyGroups(ctx)
+	if err != nil {
+		return nil, err
+	}
+	stored, err := s.r.Spans(engine.FamilyID(d.ID))
+	for _, t := range stored.Tiles(keyGroups) {
+		out = append(out, keel.Span{Source: t.Source, Partition: keel.Partition{Name: t.Partition, Offset: t.Next,
+			KeyGroups: keel.KeyGroups{Lo: keygroup.Group(t.Lo), Hi: keygroup.Group(t.Hi)},
+			Watermark: time.UnixMilli(int64(t.Watermark) - 1)}})
 	}
 	return out, err
 }
