@@ -13,7 +13,7 @@ import keelstate
 HANDLES = {
     "Answer", "Batch", "Broadcast", "EventTimers", "FeedPage", "Fold", "Job", "Join", "JoinRecord",
     "JoinWrite", "Joiner", "Keyspace", "List", "Map", "Mirror", "Mutations", "OperatorList", "OwnedBatch",
-    "Owner", "Pending", "ProcessingTimers", "Query", "ReadBatch", "Value",
+    "Owner", "Pending", "ProcessingTimers", "Query", "ReadBatch", "Record", "Value",
 }
 PROTOCOLS = ("__enter__", "__exit__", "__iter__", "__next__", "__aenter__", "__aexit__", "__aiter__",
              "__anext__")
@@ -71,7 +71,7 @@ for exported in keelstate.__all__:
     print(*facts(exported, getattr(keelstate, exported)), sep="\n")
 # The first release of the client has none of these files.
 package = Path(keelstate.__file__).parent
-for short in ("aio", "testing"):
+for short in ("aio", "kafka", "testing"):
     if (package / f"{short}.py").exists():
         module = importlib.import_module(f"keelstate.{short}")
         for exported in module.__all__:

@@ -27,7 +27,10 @@ const (
 )
 
 // python runs the tests of clients/python against the installed package.
-type python struct{ installed string }
+type python struct {
+	installed string
+	env       []string // overrides the usual variables
+}
 
 func installPython(t *testing.T) python {
 	source, p := t.TempDir(), python{installed: t.TempDir()}
@@ -49,6 +52,7 @@ func (p python) start(t *testing.T, c *nodes, modules ...string) (finish func())
 	cmd := exec.Command(debianPython, append([]string{"-B", pythonClient + "/tests/report.py"}, modules...)...)
 	cmd.Env = append(cmd.Environ(), "PYTHONPATH="+p.installed, "PYTHONUTF8=1", "KEELCTL="+c.fleet.KeelctlBinary,
 		"KEELSTATE_ENDPOINTS="+strings.Join(c.endpoints, ","))
+	cmd.Env = append(cmd.Env, p.env...)
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	process, err := procs.Start(cmd)
@@ -97,7 +101,8 @@ func TestKillUnderThePythonClient(t *testing.T) {
 
 // otherPythonModules finds the test modules that need no Go test to prepare for them, so a new one runs unasked.
 func otherPythonModules(t *testing.T) (modules []string) {
-	prepared := []string{"test_rollback", "test_interop", "test_failover", "test_tls", "test_detours", "test_trust"}
+	prepared := []string{"test_rollback", "test_interop", "test_failover", "test_tls", "test_detours", "test_trust",
+		"test_kafka_functions", "test_kafka_topics", "test_kafka_workers"}
 	tests := os.DirFS(pythonClient + "/tests")
 	noError(t, fs.WalkDir(tests, ".", func(path string, d fs.DirEntry, err error) error {
 		module, isPython := strings.CutSuffix(path, ".py")

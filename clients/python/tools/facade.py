@@ -122,7 +122,7 @@ def main() -> None:
     elif target.read_text("utf-8") != text:
         sys.exit(f"{target} is stale; edit _blocking.py, and run make python-facade")
     sys.path.insert(0, str(PACKAGE.parent))
-    modules = "keelstate", "keelstate.aio", "keelstate.testing"
+    modules = "keelstate", "keelstate.aio", "keelstate.kafka", "keelstate.testing"
     if missing := [name for module in modules for name in undocumented(module)]:
         sys.exit("these need a docstring: " + ", ".join(missing))
 

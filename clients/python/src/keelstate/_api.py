@@ -9,6 +9,7 @@ from google.protobuf.message import Message
 from ._connection import Connection
 from ._era import Era
 from ._errors import Error, invalid
+from ._intercept import interceptor
 from ._interrupts import close_aside
 from ._keygroups import key_hashes
 from ._link import M
@@ -73,6 +74,10 @@ class Api:
     async def read_at(self, queries: list[bytes], hashes: list[int], deadline: float,
                       wait_ms: int = 0) -> Read:
         """Send each query to the shard of a key's hash, or of a key group in its place."""
+        if call := interceptor(self):
+            answered = Read(self.router, self.waiter, [], [])
+            answered.answers = call.read(queries, hashes)
+            return answered
         with self.connection.metrics.opening("read"):
             layout = (await self.router.ready(self.waiter, deadline)).layout
         read = Read(self.router, self.waiter, queries, layout.groups(hashes), wait_ms)
@@ -80,6 +85,8 @@ class Api:
         return read
 
     async def ask(self, query: Query[T]) -> T:
+        if call := interceptor(self):
+            return query._decode(call.read(query._encoded, query._hashes))
         deadline = self.connection.deadline()
         if self.direct:
             read = await self.read_at(query._encoded, query._hashes, deadline)

@@ -10,6 +10,7 @@ from typing import Self
 from ._api import Api
 from ._era import Era
 from ._errors import Error, OutcomeUnknown, PartlyApplied, from_detail, invalid, kind_of
+from ._intercept import NO_CONDITIONS, Call, interceptor
 from ._lane import Write
 from ._operations import Mutations
 from ._parts import Content
@@ -107,7 +108,19 @@ class BatchCore:
         return Content(self._mutations, layout.groups(self._hashes), self._common.SerializeToString(),
                        self._common.atomic or bool(conditions), layout.groups(guarded))
 
+    def _write_through(self, call: Call, era: Era) -> Flight:
+        """Give the mutations to a consumer, and return a flight that has no parts."""
+        if self._common.preconditions or self._common.HasField("ownership"):
+            call.refuse(NO_CONDITIONS)
+        for mutation in self._mutations:
+            call.write(pb.Mutation.FromString(mutation))
+        flight = Flight(self._api.writer, era, 0)
+        flight.done.set()
+        return flight
+
     async def _send(self, era: Era, deadline: float) -> Flight:
+        if call := interceptor(self._api):
+            return self._write_through(call, era)
         with self._api.connection.eras.writing(era):
             return await self._api.writer.start(await self._content(deadline), era, deadline)
 
@@ -234,7 +247,7 @@ async def commit_one_key(api: Api, mutations: Sequence[pb.Mutation],
     if len({m.key for m in mutations} | {c.key for c in conditions}) != 1:
         raise invalid("a commit has one key, in any states and namespaces; use Client.batch for more",
                       "mutations")
-    if not api.direct and not api.writer.busy:  # a routed write could overtake open batches
+    if not (api.direct or api.writer.busy or interceptor(api)):  # a routed write could overtake open batches
         await api.write_routed(mutations, conditions)
         return
     await BatchCore(api).add(*mutations).require(*conditions).atomic()._commit()

@@ -12,6 +12,7 @@ from ._codecs import Codec
 from ._errors import Error
 from ._feed import FeedPage, Start
 from ._groups import share, watermark_of
+from ._intercept import interceptor
 from ._join import JoinCore, JoinerCore, JoinRow, L
 from ._joinsend import JoinRecord
 from ._joinwrite import JoinWrite, deliver, prepare
@@ -62,6 +63,8 @@ class _State(StateCore[K, V, R]):
 class _Single(SingleCore[K, V, R], _State[K, V, R]):
     def get(self, key: K) -> R | None:
         """Return the value, or None if there is none."""
+        if call := interceptor(self._api):
+            return self._get_through(call, key)
         return run(self._api.ask(self.get_op(key)))
 
     def get_many(self, keys: Iterable[K]) -> list[R | None]:
@@ -101,7 +104,10 @@ class Value(ValueCore[K, V], _Single[K, V, V]):
 
     def set(self, key: K, value: V) -> None:
         """Replace the value."""
-        run(self._write(self.set_op(key, value)))
+        if (call := interceptor(self._api)) and self._event_time_ms is None:
+            call.put(self._id, self._keys.encode(key), self._namespace, self._values.encode(value))
+        else:
+            run(self._write(self.set_op(key, value)))
 
     def compare_and_set(self, key: K, expected: V | None, value: V) -> bool:
         """Set the value if it is `expected` (None: absent), and say whether it was."""

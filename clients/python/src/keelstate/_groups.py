@@ -55,7 +55,9 @@ async def ask_groups(api: Api, waiter: Waiter, query: pb.Query, groups: range, d
                 wait_ms, pace)
     await read.run(deadline + wait_ms / 1000)
     (answer,) = read.checked()
-    if read.token is None or not groups.start < (end := answer.key_groups.hi) <= groups.stop:
+    end = answer.key_groups.hi
+    advances = end > groups.start or end == groups.start and answer.next
+    if read.token is None or not advances or end > groups.stop:
         raise Error("internal", "a node answered for other key groups")
     return GroupAnswer(answer, range(groups.start, end), range(end, groups.stop), read.token)
 

@@ -15,6 +15,7 @@ from ._batch import BatchCore
 from ._codecs import BYTES, Codec
 from ._era import Era
 from ._errors import Error, InvalidArgument, OutcomeUnknown, invalid
+from ._intercept import NO_JOINS, refuse_in_function
 from ._joinsend import MAX_RECORDS, JoinBuffer, JoinKey, JoinRecord, Ticket
 from ._states import K, MapCore, R, namespace_of
 from .v1 import state_pb2 as pb
@@ -139,6 +140,7 @@ class JoinCore(Generic[K, L, R]):
                 undecoded = undecoded or e
 
     async def _recover(self, emit: Callable[[JoinRow[K, L, R]], object], key_groups: range | None) -> None:
+        refuse_in_function(self._api, NO_JOINS)
         async with aclosing(self._state._scan(lambda item: item, key_groups, True, None)) as pages:
             async for page in pages:
                 for item in page:
@@ -178,6 +180,7 @@ class JoinerCore(Generic[K, L, R]):
         return max(self._due - time.monotonic(), 0) if self._buffer.keys else None
 
     async def _add(self, record: JoinRecord) -> None:
+        refuse_in_function(self._api, NO_JOINS)
         self._join._check_record(record)
         full = self._records >= self._max_records or self._bytes >= self._max_bytes
         if full or time.monotonic() >= self._due:
@@ -195,6 +198,7 @@ class JoinerCore(Generic[K, L, R]):
                 self._api.before_watermark[buffer.send_all] = self._join._keyspace, era
 
     async def _flush(self) -> None:
+        refuse_in_function(self._api, NO_JOINS)
         self._due = 0.0  # add takes no more records until this has succeeded
         eras, first = self._api.connection.eras, True
         era = eras.current

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from ._batch import BatchCore
 from ._errors import invalid
+from ._intercept import NO_JOINS, refuse_in_function
 from ._join import JoinCore, JoinDecodeError, JoinRow, L, page_key
 from ._joinsend import TICKET_BYTES, JoinKey, JoinRecord, Ticket
 from ._states import K, R, namespace_of
@@ -35,6 +36,7 @@ async def deliver(join: JoinCore[K, L, R], emit: Callable[[JoinRow[K, L, R]], ob
     if not all(isinstance(write, JoinWrite) and write.op.state == join._state._id for write in writes):
         raise invalid("one is not of this join; make them with the join's prepare", "writes")
     api, era = join._api, join._api.connection.eras.current
+    refuse_in_function(api, NO_JOINS)
     undecoded: JoinDecodeError | None = None
     for start in range(0, len(writes), _WRITES_AT_ONCE):
         some = [(write.op, Ticket(write.op.value, era, 0)) for write in writes[start:start + _WRITES_AT_ONCE]]

@@ -9,6 +9,7 @@ from ._codecs import BYTES, INT64, Codec, check_codecs
 from ._era import Era
 from ._errors import Error, PreconditionFailed, check_texts, invalid
 from ._groups import watermark_of
+from ._intercept import refuse_in_function
 from ._join import JOIN_KINDS
 from ._keygroups import key_hashes
 from ._states import K, MapCore
@@ -143,6 +144,7 @@ class KeyspaceCore(Generic[K]):
     async def _send_watermark(self, state: int, ms: int, began: Era) -> None:
         """It belongs to the era in which it was worked out, so it does not outlive a rollback."""
         api = self._api
+        refuse_in_function(api, "a consumer advances the watermark itself; leave that out of its function")
         watermark = state_pb2.Mutation(op=state_pb2.MUTATION_OP_WATERMARK, state=state, event_time_ms=ms)
         for send, (keyspace, era) in api.before_watermark.copy().items():
             if era is not api.connection.eras.current:  # the caller may have abandoned that Joiner

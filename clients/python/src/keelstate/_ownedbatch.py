@@ -9,6 +9,7 @@ from typing import Any, Self
 from ._batch import BatchCore, Result, summary
 from ._era import Era
 from ._errors import Error, OutcomeUnknown, PartlyApplied, PositionMismatch, invalid
+from ._intercept import NO_CONDITIONS, refuse_in_function
 from ._operations import Mutations, by_row
 from ._owner import MAX_OFFSET, OwnerCore, check_offset, check_partition
 from ._positions import Position, check_size
@@ -118,6 +119,7 @@ class OwnedBatchCore(BatchCore):
 
     async def _send(self, era: Era, deadline: float) -> Flight:
         owner, api = self._owner, self._api
+        refuse_in_function(api, NO_CONDITIONS)
         moves = bool(self._source.reads or self._source.position)
         try:
             with owner._lock:

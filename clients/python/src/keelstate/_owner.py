@@ -25,7 +25,7 @@ from ._steps import one_timeout
 from ._survey import Partition, watermark_time
 from ._times import time_of
 from ._waiting import Signal, Turns
-from ._watermarks import stored_survey
+from ._watermarks import stored_partitions, stored_watermark
 from .v1 import cluster_pb2, jobs_pb2
 from .v1 import state_pb2 as pb
 
@@ -57,6 +57,12 @@ def _is_label(label: object) -> bool:
     return isinstance(label, str) and label.isprintable() and len(label.encode()) <= _MAX_LABEL_BYTES
 
 
+def process_label(prefix: str = "") -> str:
+    label = f"{prefix}pid {os.getpid()}"
+    with_host = f"{label} on {socket.gethostname()}"
+    return with_host if _is_label(with_host) else label
+
+
 class JobCore(Generic[K]):
     def __init__(self, api: Api, state: int, keys: Codec[K]) -> None:
         self._api, self._id, self._keys = api, state, keys
@@ -71,19 +77,18 @@ class JobCore(Generic[K]):
                 for o in await self._stored(groups)]
 
     async def _partitions(self, groups: range | None) -> list[Partition]:
-        return (await stored_survey(self._api, self._id, groups)).partitions(await self._api.key_groups())
+        return await stored_partitions(self._api, self._id, groups)
 
     async def _watermark(self) -> datetime | None:
-        return watermark_time((await stored_survey(self._api, self._id)).watermark())
+        return watermark_time(await stored_watermark(self._api, self._id) or 0)
 
     async def _advance_watermark(self) -> datetime | None:
         keyspace = KeyspaceCore(self._api, self._api.declarations[self._id].keyspace, self._keys)
         return watermark_time(await keyspace._follow_job(self._id))
 
     async def _acquire_share(self, kind: type[W], worker: int, workers: int) -> W:
-        groups, label = await share(self._api, worker, workers), f"{worker} of {workers}, pid {os.getpid()}"
-        with_host = f"{label} on {socket.gethostname()}"
-        return await self._acquire(kind, groups, with_host if _is_label(with_host) else label)
+        groups = await share(self._api, worker, workers)
+        return await self._acquire(kind, groups, process_label(f"{worker} of {workers}, "))
 
     @one_timeout
     async def _acquire(self, kind: type[W], key_groups: range | None, label: str) -> W:

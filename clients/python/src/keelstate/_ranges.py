@@ -9,6 +9,7 @@ from typing import Any, Generic, TypeVar
 from ._api import Api
 from ._codecs import Codec, TupleCodec, tuple_of
 from ._errors import Error, invalid
+from ._intercept import interceptor
 from ._scan import scan
 from .v1 import state_pb2 as pb
 
@@ -78,6 +79,10 @@ def checked_count(count: int, trim: bool = False) -> int:
     return count
 
 
+def _entries(answer: pb.Answer) -> list[pb.MapEntry]:
+    return [*answer.entries, *(pb.MapEntry(value=element) for element in answer.elements)]
+
+
 async def read_range(api: Api, query: pb.Query,
                      limit: int | None) -> AsyncGenerator[Sequence[pb.MapEntry], None]:
     """Read one page, or scan if the range has more, so that all is of one instant.
@@ -87,8 +92,14 @@ async def read_range(api: Api, query: pb.Query,
     if limit == 0:
         return
     query.limit = min(limit or _LARGEST_PAGE, _LARGEST_PAGE)
+    if call := interceptor(api):
+        for answer in call.pages(query):
+            yield (page := _entries(answer)[:limit])
+            if limit is not None and not (limit := limit - len(page)):
+                break
+        return
     (answer,), _ = await api.ask_together(query, deadline=api.connection.deadline())
-    page = [*answer.entries, *(pb.MapEntry(value=element) for element in answer.elements)]
+    page = _entries(answer)
     if not answer.next or len(page) == limit:
         yield page
         return

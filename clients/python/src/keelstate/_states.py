@@ -14,6 +14,7 @@ from ._codecs import BYTES, STRING, Codec
 from ._errors import Error, PreconditionFailed, entries_of, invalid
 from ._feed import FeedPage, Start, watch
 from ._feedreader import FeedReader
+from ._intercept import Call, interceptor
 from ._keygroups import key_hashes
 from ._operations import Mutations, Query
 from ._ranges import Bounds, check_limit, checked_count, key_range, read_range
@@ -154,7 +155,10 @@ class StateCore(Generic[K, V, R]):
         return self._queries(pb.QUERY_KIND_IS_EMPTY, [key], lambda answers: not answers[0].found)
 
     async def _write(self, mutation: pb.Mutation, *conditions: pb.Precondition) -> None:
-        await commit_one_key(self._api, [mutation], conditions)
+        if not conditions and (call := interceptor(self._api)):
+            call.write(mutation)
+        else:
+            await commit_one_key(self._api, [mutation], conditions)
 
     def _watch(self, user_keys: Codec[U] | None, values: Codec[T], cursor: str | None, start: Start,
                key_groups: range | None, keep: bool) -> AsyncGenerator[Iterable[FeedPage[K, U, T]], None]:
@@ -221,6 +225,10 @@ class SingleCore(StateCore[K, V, R]):
     def if_version(self, key: K, version: int) -> pb.Precondition:
         """Return the condition that the value still has the version that load gave."""
         return self._condition(pb.PRECONDITION_KIND_VERSION, key, version=version)
+
+    def _get_through(self, call: Call, key: K) -> R | None:
+        value = call.get(self._id, self._keys.type_name, self._keys.encode(key), self._namespace)
+        return None if value is None else self._results.decode(value)
 
     def _found(self, answers: list[pb.Answer]) -> list[R | None]:
         decode = self._results.decode
@@ -296,6 +304,8 @@ class ListCore(AppendingCore[K, V, V]):
     async def _get(self, key: K) -> list[V]:
         deadline = self._api.connection.deadline()
         query = self._query(pb.QUERY_KIND_PAGE, key, **_LARGEST_PAGE)
+        if call := interceptor(self._api):
+            return [self._values.decode(element) for page in call.pages(query) for element in page.elements]
         first = self._query(pb.QUERY_KIND_PAGE, key, limit=1)
         elements: list[V] = []
         began = 0
@@ -415,6 +425,10 @@ class MapCore(StateCore[K, V, tuple[U, V | None]], Generic[K, U, V]):
                 yield map(self._scanned, page)
 
     async def _all_items(self, key: K) -> AsyncGenerator[Iterable[tuple[U, V | None]], None]:
+        if call := interceptor(self._api):
+            for page in call.pages(self._query(pb.QUERY_KIND_PAGE, key, **_LARGEST_PAGE)):
+                yield map(self._scanned, page.entries)
+            return
         cursor, began = b"", None
         while True:
             query = self._query(pb.QUERY_KIND_PAGE, key, cursor=cursor, **_LARGEST_PAGE)

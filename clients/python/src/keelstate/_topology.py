@@ -48,6 +48,7 @@ class Topology:
 
     def __init__(self, answer: cluster_pb2.Topology, previous: "Topology | None") -> None:
         self.revision, self.incarnation = answer.revision, answer.incarnation
+        self.cluster_version = answer.cluster_version
         self.addresses = {
             n.id: n.grpc_address for n in answer.nodes if n.grpc_address and n.state != "removed"}
         self.epochs = {s.id: s.epoch for s in answer.shards}

@@ -20,6 +20,7 @@ from ._codecs import Codec
 from ._errors import Error
 from ._feed import FeedPage, Start
 from ._groups import share, watermark_of
+from ._intercept import interceptor
 from ._join import JoinCore, JoinerCore, JoinRow, L
 from ._joinsend import JoinRecord
 from ._joinwrite import JoinWrite, deliver, prepare
@@ -76,6 +77,8 @@ class _State(StateCore[K, V, R]):
 class _Single(SingleCore[K, V, R], _State[K, V, R]):
     async def get(self, key: K) -> R | None:
         """Return the value, or None if there is none."""
+        if call := interceptor(self._api):
+            return self._get_through(call, key)
         return await self._api.ask(self.get_op(key))
 
     async def get_many(self, keys: Iterable[K]) -> list[R | None]:
@@ -115,7 +118,10 @@ class Value(ValueCore[K, V], _Single[K, V, V]):
 
     async def set(self, key: K, value: V) -> None:
         """Replace the value."""
-        await self._write(self.set_op(key, value))
+        if (call := interceptor(self._api)) and self._event_time_ms is None:
+            call.put(self._id, self._keys.encode(key), self._namespace, self._values.encode(value))
+        else:
+            await self._write(self.set_op(key, value))
 
     async def compare_and_set(self, key: K, expected: V | None, value: V) -> bool:
         """Set the value if it is `expected` (None: absent), and say whether it was."""

@@ -1,0 +1,21 @@
+#!/bin/sh
+# Installs what the Python client's extra kafka needs into .deps/kafka-python, for the demo and the tests.
+set -eu
+cd "$(dirname "$0")/.."
+home=$PWD/.deps/kafka-python
+# The wheels fit one version of Python.
+requirements="# $(/usr/bin/python3 --version)
+confluent-kafka==2.16.2
+greenlet==3.5.6"
+if [ "$(cat "$home/requirements.txt" 2>/dev/null)" = "$requirements" ]; then
+    exit 0
+fi
+mkdir -p .deps
+work=$(mktemp -d "$home.XXXXXX")
+trap 'rm -rf "$work"' EXIT
+echo "tools: installing confluent-kafka and greenlet (once)" >&2
+echo "$requirements" >"$work/requirements.txt"
+/usr/bin/python3 -m pip install --quiet --root-user-action=ignore --no-deps --only-binary :all: \
+    -r "$work/requirements.txt" --target "$work"
+rm -rf "$home"
+mv "$work" "$home"

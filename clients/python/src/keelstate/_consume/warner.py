@@ -1,0 +1,21 @@
+"""Warnings about what may last."""
+
+import math
+import time
+
+from .._log import log, printable
+
+_REPEAT_SECONDS = 10.0
+
+
+class Warner:
+    """Repeats a text at most every ten seconds."""
+
+    def __init__(self, topic: str) -> None:
+        self._topic = topic
+        self._warned: dict[str, float] = {}
+
+    def __call__(self, text: str, cause: object) -> None:
+        if (now := time.monotonic()) - self._warned.get(text, -math.inf) > _REPEAT_SECONDS:
+            self._warned[text] = now
+            log.warning("topic %s: %s: %s", self._topic, text, printable(str(cause)))

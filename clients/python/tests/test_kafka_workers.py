@@ -1,0 +1,82 @@
+"""Consumers that stop, share a job, or live through changes of the cluster."""
+
+import json
+import signal
+import sys
+import threading
+
+from broker import KafkaTest
+from support import NodeTest
+
+KEYS = [f"k{n}" for n in range(20)]
+
+
+class Workers(KafkaTest):
+    def test_ctrl_c_stores_what_was_done(self):
+        def note(record):
+            self.add_up(record)
+            seen.append(record.kafka.offset())
+            if len(seen) == 10:
+                signal.raise_signal(signal.SIGINT)
+
+        inherited = signal.signal(signal.SIGINT, signal.default_int_handler)
+        self.addCleanup(signal.signal, signal.SIGINT, inherited)
+        seen = []
+        self.create()
+        self.produce([(key, 1) for key in KEYS * 20])
+        self.failure(SystemExit, on_record=lambda record: sys.exit(self.add_up(record)))
+        with self.assertRaises(KeyboardInterrupt):
+            self.consumer(on_record=note).run()
+        self.assertEqual({(span.next, span.label) for span in self.spans()}, {(len(seen), "")})
+        self.start(on_record=note)
+        self.eventually(self.offsets, [400])
+        self.assertEqual((sorted(seen), self.totals()), (list(range(400)), dict.fromkeys(KEYS, 20)))
+
+    def test_two_workers_share_their_keys(self):
+        def note(record):
+            threads[record.kafka.partition()] = threading.get_ident()
+            self.add_up(record)
+
+        def feed():
+            for partition in 0, 1:
+                self.produce([(key, 1) for key in KEYS * 10], partition)
+                ends[partition] += 200
+            return len(set(threads.values()))
+
+        threads, ends = {}, [0, 0]
+        self.create(2)
+        first = self.start(on_record=note)
+        self.eventually(feed, 1)
+        self.start(on_record=note)
+        self.eventually(feed, 2)
+        feed()
+        self.stop(first)
+        self.eventually(self.offsets, ends)
+        self.assertEqual(self.totals(), dict.fromkeys(KEYS, sum(ends) // 20))
+
+
+class Changes(KafkaTest, NodeTest):
+    def test_a_worker_follows_splits_merges_and_rollbacks(self):
+        self.create()
+        self.start()
+        self.produce([(key, 1) for key in KEYS * 10])
+        self.eventually(self.offsets, [200])
+        number = json.loads(self.keelctl("checkpoint", "create", "-o", "json"))["number"]
+        changes = "shard split 1", "shard merge 3 2", f"checkpoint rollback {number} --yes"
+        for rounds, command in enumerate(changes, 2):
+            self.keelctl(*command.split())
+            self.produce([(key, 1) for key in KEYS * 10])
+            self.eventually(self.offsets, [200 * rounds])
+            self.assertEqual(self.totals(), dict.fromkeys(KEYS, 10 * rounds))
+
+    def test_a_replaced_worker_stores_nothing(self):
+        def replaced(record):
+            self.add_up(record)
+            if record.kafka.offset() == 0:
+                self.keelctl("job", "reset", self.name, self.name, f"{self.name}-0", "--offset", 1, "--yes")
+
+        self.create()
+        self.produce([("k", 100), ("k", 1)])
+        self.start(on_record=replaced)
+        self.eventually(self.offsets, [2])
+        self.assertEqual(self.totals(), {"k": 1})
