@@ -308,6 +308,22 @@ bench-clients: node keelctl python-deps java-tools ## what detours and metrics c
 flink-demo: deps ## a Flink job on three nodes, a killed leader, a killed TaskManager, a rescale, the right answer
 	@scripts/flink-demo.sh
 
+.PHONY: kafka-tools kafka-test kafka-demo bench-kafka
+tools: kafka-tools
+kafka-tools: python-deps
+	@build/kafka.sh
+	@build/kafka-python.sh
+
+kafka-test: kafka-tools ## the Kafka consumers against a real broker
+	@$(runtests) -stages kafka
+
+kafka-demo: kafka-tools ## daily windows from Kafka, with killed workers, a killed broker, a split, the right answer
+	@$(GO) test ./tests/crashtest -run '^TestKafka$$/^flights$$' -count=1 -v
+
+bench-kafka: node keelctl kafka-tools ## the rate, start and memory of a Kafka consumer
+	@$(GO) build -o .bench/kafkabench ./bench/internal/kafkabench
+	@.bench/kafkabench $(ARGS)
+
 # Generated code is committed, so only a change of api/proto needs this.
 proto: ## regenerate api/keelstatepb from api/proto
 	@build/deps.sh protobuf-compiler

@@ -17,8 +17,11 @@ import (
 // crashTests matches the tests of the stage "crash".
 const crashTests = "^Test(Crash|Kill)"
 
+// kafkaTests matches the tests of the stage "kafka".
+const kafkaTests = "^TestKafka"
+
 // ownStageTests matches the tests that the stages unit and race leave to others.
-const ownStageTests = crashTests + "|" + compatTests + "|" + flinkTests + "|^TestRescaleChaos$"
+const ownStageTests = crashTests + "|" + compatTests + "|" + flinkTests + "|" + kafkaTests + "|^TestRescaleChaos$"
 
 // stage is one part of the run.
 type stage struct {
@@ -80,6 +83,7 @@ func stages() []stage {
 		{"chaos", "simulated clusters, and real ones under faults", 12 * time.Minute, slow, runChaos, nil},
 		{"java-slow", "the Java linters and the tests tagged slow", 30 * time.Minute, slow, runSlowJava, nil},
 		{"flink", "the shaded jar in real Flink processes", 20 * time.Minute, slow, runFlink, nil},
+		{"kafka", "the consumers with a real broker", 10 * time.Minute, slow, runKafka, nil},
 		{"race", "the concurrent packages under the race detector", 20 * time.Minute, slow, runRace, prepareRace},
 		{"checks", "linters, generated code and the stage rules", 12 * time.Minute, slow, runChecks, prepareChecks},
 		{"flink-demo", "a Flink job with failures and a rescale", 10 * time.Minute, longOnly, runFlinkDemo, nil},
@@ -209,6 +213,10 @@ func runChaos(ctx context.Context, r *runner) tally {
 
 func runRescale(ctx context.Context, r *runner) tally {
 	return r.goTest(ctx, "rescale", []string{"./tests/crashtest"}, "-count=1", "-parallel", clustersAtOnce, "-run", "^Test(RescaleChaos|CrashWhileRescaling)$", "-long")
+}
+
+func runKafka(ctx context.Context, r *runner) tally {
+	return r.goTest(ctx, "kafka", []string{"./tests/crashtest"}, "-count=1", "-parallel", "8", "-run", kafkaTests)
 }
 
 func runDemo(ctx context.Context, r *runner) tally {
