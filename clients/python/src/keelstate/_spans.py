@@ -101,9 +101,12 @@ async def stored_spans(api: Api, job: int, deadline: float) -> Spans:
     spans: Spans = {}
     if await knows_spans(api, deadline):
         query, rest = pb.Query(state=job, kind=pb.QUERY_KIND_SPANS), range(await api.key_groups())
+        incarnation = 0
         while rest:
             reply = await ask_groups(api, api.waiter, query, rest, deadline)
+            if spans and reply.token.incarnation != incarnation:  # a mixture could seem to have a gap
+                return await stored_spans(api, job, deadline)
             for span in map(parse_span, reply.answer.elements):
                 spans.setdefault(span.partition, []).append(span)
-            rest, query.cursor = reply.rest, reply.answer.next
+            rest, query.cursor, incarnation = reply.rest, reply.answer.next, reply.token.incarnation
     return spans
