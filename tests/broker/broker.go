@@ -20,7 +20,10 @@ import (
 )
 
 // The one user of the broker's SASL port, for the mechanism PLAIN.
-const User, Password = "worker", "secret"
+const (
+	User     = "worker"
+	Password = "secret"
+)
 
 // Broker keeps its addresses and topics through a restart.
 type Broker struct {

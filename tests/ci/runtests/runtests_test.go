@@ -290,8 +290,9 @@ func TestChoose(t *testing.T) {
 		want string
 	}{
 		{options{}, "build rules unit meta crash compat demo java"},
-		{options{slow: true}, "slow chaos java-slow flink race checks"},
-		{options{long: true}, "build rules unit meta crash compat demo java chaos java-slow flink race checks flink-demo rescale packages fuzz"},
+		{options{slow: true}, "slow chaos java-slow flink kafka race checks"},
+		{options{long: true}, "build rules unit meta crash compat demo java chaos " +
+			"java-slow flink kafka race checks flink-demo rescale packages fuzz"},
 		{options{stages: "race,unit"}, "unit race"},
 		{options{stages: "fuzz"}, "fuzz"},
 		{options{stages: "units"}, `there is no stage "units"`},
