@@ -157,7 +157,10 @@ func (w *worker) position(ctx context.Context, p *partition) error {
 	if problem != nil {
 		problem.Partition = p.id
 		problem.Remedy = fmt.Sprintf("the partition now has the offsets [%d, %d); to apply all of them to the state "+
-			"as it is, let OnProblem accept this, or %s", has.Start, has.End, w.resetRemedy(p, has.Start))
+			"as it is, let OnProblem accept this", has.Start, has.End)
+		if errors.Is(problem, ErrRecreated) || high <= has.Start { // or a reset would take some key groups back
+			problem.Remedy += ", or " + w.resetRemedy(p, has.Start)
+		}
 		if err := w.handle(ctx, problem); err != nil {
 			return err
 		}

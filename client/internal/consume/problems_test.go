@@ -90,3 +90,16 @@ func TestFailedFunctionStoresAllBeforeItAndNothingOfItsRecord(t *testing.T) {
 		t.Errorf("with another topic: %v", err)
 	}
 }
+
+func TestNoResetIsSuggestedThatWouldRepeatRecords(t *testing.T) {
+	k := newKit(t, 1, cluster.Options{})
+	k.produce(0, event{"a", 0}, event{"a", 1}, event{"a", 2})
+	k.start = 1
+	all := must(k.client.Share(t.Context(), 0, 1))
+	must(0, k.options.Job.ReplaceSpans(t.Context(), "t-0",
+		keel.Span{Partition: keel.Partition{KeyGroups: keel.KeyGroups{Hi: 1}, Offset: 3}},
+		keel.Span{Partition: keel.Partition{KeyGroups: keel.KeyGroups{Lo: 1, Hi: all.Hi}}}))
+	if err := k.fail(0); !errors.Is(err, consume.ErrRemoved) || strings.Contains(err.Error(), "job reset") {
+		t.Errorf("got %v", err)
+	}
+}

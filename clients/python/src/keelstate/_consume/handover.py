@@ -75,8 +75,10 @@ def _check_position(holding: Holding, partition: Partition) -> None:
         text = "retention has removed records that the job has not read"
     else:
         return
+    remedy = "let on_problem accept this"
+    if foreign or max(partition.offsets()) <= has.start:  # or a reset would take some key groups back
+        remedy += ", or " + holding.reset_remedy(partition, has.start)
     holding.report(Problem(
         cause, f"{text}; the partition now has the offsets [{has.start}, {has.stop}); to apply all of them "
-        f"to the state as it is, let on_problem accept this, or {holding.reset_remedy(partition, has.start)}",
-        holding.options.topic, partition.number, offset))
+        f"to the state as it is, {remedy}", holding.options.topic, partition.number, offset))
     holding.write({span: span.sent._replace(next=has.start, source=source) for span in foreign + behind})
