@@ -48,6 +48,9 @@ func (l Layout) readTentative(r engine.Reader, d *Declaration, q *Query) (Answer
 			return Answer{}, tooLarge("tentative.mutations", n, MaxMergeBytes)
 		}
 	}
+	if q.Kind == QueryAccumulator && d.Function == ClientFunction { // the client is about to add to it
+		visible = d.Live(visible, clockMs)
+	}
 	plain := *q
 	plain.Tentative = nil
 	a, err := l.Read(visible, d, &plain)
