@@ -16,8 +16,12 @@ import (
 const maxBookkeepingBytes = 256 << 20
 
 // IsBookkeeping reports whether a state has the notices or the resume points of Flink jobs. A job writes
-// those to let go of old versions of its state, so a cap does not refuse them.
+// those to let go of old versions of its state, so a cap does not refuse them. Nor does it refuse the spans
+// of a consumer, which needs new ones after a split before it can clear anything.
 func IsBookkeeping(d *meta.Declaration) bool {
+	if d != nil && d.Kind == state.KindJob.String() {
+		return true
+	}
 	return d != nil && d.Kind == state.KindBranched.String() &&
 		(strings.HasSuffix(d.Name, flinkfmt.NoticesSuffix) || strings.HasSuffix(d.Name, flinkfmt.PointsSuffix))
 }

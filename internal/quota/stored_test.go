@@ -73,8 +73,14 @@ func TestCapNamesTheFeedThatFillsIt(t *testing.T) {
 }
 
 func TestCapAdmitsABoundedAmountOfBookkeeping(t *testing.T) {
+	for name, kind := range map[string]string{"jobs.resume": "branched", "consumer": "job"} {
+		t.Run(name, func(t *testing.T) { checkBookkeeping(t, name, kind) })
+	}
+}
+
+func checkBookkeeping(t *testing.T, name, kind string) {
 	k := newKit(t, meta.Quota{Keyspace: "a", StoredBytes: 100})
-	want := meta.Declaration{Keyspace: "a", Name: "jobs.resume", Kind: "branched", KeyType: "string"}
+	want := meta.Declaration{Keyspace: "a", Name: name, Kind: kind, KeyType: "string"}
 	txn, d, _, err := meta.DeclareTxn(k.view(), want, nil)
 	k.apply(txn, err)
 	points := engine.FamilyID(d.ID)
