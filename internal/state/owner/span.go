@@ -16,7 +16,7 @@ const (
 	// maxPartitionBytes holds the longest name of a Kafka topic, and a number.
 	maxPartitionBytes = 512
 
-	spanIdle, spanStarved = 1, 2
+	spanIdle, spanStarved, spanHasEpoch = 1, 2, 4
 )
 
 // Span says how far the key groups [Lo, Hi) have come in one partition of a source. It is stored in key group Lo,
@@ -28,6 +28,8 @@ type Span struct {
 	Stamp uint64
 	// Next is the first offset that the key groups lack.
 	Next uint64
+	// Epoch is the leader epoch of the last record before Next plus 1, or 0 if that is unknown.
+	Epoch uint64
 	// Watermark is the partition's, and Reached the job's as the writer knew it. Both are in milliseconds since
 	// 1970 plus 1, or 0.
 	Watermark, Reached uint64
@@ -51,8 +53,14 @@ func (s *Span) Append(dst []byte) []byte {
 	if s.Starved {
 		flags |= spanStarved
 	}
+	if s.Epoch != 0 {
+		flags |= spanHasEpoch
+	}
 	dst = varint.Append(dst, spanVersion, uint64(s.Lo), uint64(s.Hi), s.Stamp, s.Next, s.Watermark, s.Reached,
 		s.CommittedMs, flags)
+	if s.Epoch != 0 {
+		dst = varint.Append(dst, s.Epoch)
+	}
 	return varint.AppendBytes(varint.AppendBytes(varint.AppendBytes(dst, s.Partition), s.Source), s.Label)
 }
 
@@ -67,6 +75,11 @@ func ParseSpan(b []byte) (Span, error) {
 		Reached: in.Number(), CommittedMs: in.Number()}
 	flags := in.Number()
 	s.Idle, s.Starved = flags&spanIdle != 0, flags&spanStarved != 0
+	if flags&spanHasEpoch != 0 {
+		if s.Epoch = in.Number(); s.Epoch != 0 {
+			flags -= spanHasEpoch
+		}
+	}
 	s.Partition, s.Source, s.Label = string(in.Bytes()), string(in.Bytes()), string(in.Bytes())
 	if !in.Done() || max(lo, hi) > MaxGroups || flags > spanIdle|spanStarved {
 		return Span{}, fmt.Errorf("reading a span: %w", base.ErrCorrupt)
