@@ -20,6 +20,10 @@ func init() {
 // interceptor returns nil outside a function, and for a client of another cluster.
 func (c *Client) interceptor(ctx context.Context) intercept.Call {
 	call, _ := ctx.Value(intercept.Key{}).(intercept.Call)
+	if t := c.topo.Load(); call == nil && t != nil && intercept.Strayed(t.raw.GetClusterId()) {
+		intercept.Abort(invalid("context", "a consumer's function has used a handle with another context, which "+
+			"would not be exactly once; pass on the context that the function is given, or one derived from it"))
+	}
 	if call == nil || c.topo.Load() == nil && c.Ready(ctx) != nil ||
 		c.topo.Load().raw.GetClusterId() != call.Cluster() {
 		return nil

@@ -91,8 +91,11 @@ var (
 	ErrDecode = errors.New("the record cannot be decoded")
 	// ErrTime is an event time before 1970 or beyond MaxAhead.
 	ErrTime = errors.New("the record's event time is out of range")
-	// ErrRecreated says that the topic is not the one that the job has read, or ends before the job's offset.
+	// ErrRecreated says that the topic is not the one that the job has read.
 	ErrRecreated = consume.ErrRecreated
+	// ErrTruncated says that the partition ends before the job's offset, or has other records there than it had.
+	// It is not passed to OnProblem.
+	ErrTruncated = consume.ErrTruncated
 	// ErrRemoved says that the partition begins after the job's offset.
 	ErrRemoved = consume.ErrRemoved
 	// ErrLost says that some key groups have no offset any more, after a recovery that lost data.
@@ -109,7 +112,7 @@ const (
 // Run is one worker of the job. It waits while Kafka or the cluster is away. When the context ends, it stores what it
 // has done, leaves the group and returns nil.
 func (c Consumer[V]) Run(ctx context.Context) error {
-	if err := c.run(ctx); err != nil && (ctx.Err() == nil || !errors.Is(err, keel.ErrDeadline)) {
+	if err := c.run(ctx); errors.Is(err, ErrFunction) || !errors.Is(err, ctx.Err()) {
 		return err
 	}
 	return nil
@@ -119,12 +122,17 @@ func (c *Consumer[V]) run(ctx context.Context) error {
 	if err := c.validate(); err != nil {
 		return err
 	}
-	job, err := keel.DeclareJob(ctx, c.Keyspace, c.Group)
+	c.Logger = cmp.Or(c.Logger, slog.Default())
+	var job *keel.Job
+	err := consume.Persist(ctx, c.Logger, func() (err error) {
+		job, err = keel.DeclareJob(ctx, c.Keyspace, c.Group)
+		return err
+	})
 	if err != nil {
 		return fmt.Errorf("declaring a job with the name of the group %q: %w", c.Group, err)
 	}
 	o := consume.Options{Job: job, Topic: c.Topic, OnProblem: c.OnProblem, Start: c.Start, Lateness: c.Lateness,
-		Idle: cmp.Or(c.Idle, defaultIdle), Interval: interval, Logger: cmp.Or(c.Logger, slog.Default())}
+		Idle: cmp.Or(c.Idle, defaultIdle), Interval: interval, Logger: c.Logger}
 	d := decoder[V]{Consumer: c, keyType: job.Declaration().KeyType, needsTime: c.Time != nil}
 	for set, fire := range c.OnTimer {
 		s := consume.TimerSet{Declaration: set.Declaration(), Fire: fire}

@@ -158,7 +158,7 @@ func (s *source) Poll(ctx context.Context, wait time.Duration, limit int) (out [
 				for _, r := range p.Records {
 					out = append(out, consume.Record{Partition: r.Partition, Offset: r.Offset})
 					if !r.Attrs.IsControl() {
-						out[len(out)-1].Data = r
+						out[len(out)-1].Data, out[len(out)-1].Epoch = r, uint64(max(r.LeaderEpoch+1, 0))
 					}
 				}
 			}
@@ -170,7 +170,7 @@ func (s *source) Poll(ctx context.Context, wait time.Duration, limit int) (out [
 func (s *source) fetchError(p kgo.FetchPartition) error {
 	if loss, ok := errors.AsType[*kgo.ErrDataLoss](p.Err); ok {
 		return consume.Fatal{Err: &Problem{Topic: s.topic, Partition: p.Partition, Offset: loss.ConsumedTo,
-			Cause: ErrRecreated, Remedy: fmt.Sprintf("Kafka has lost the records from offset %d on; to read those "+
+			Cause: ErrTruncated, Remedy: fmt.Sprintf("Kafka has lost the records from offset %d on; to read those "+
 				"that replace them, stop the workers and set that offset with: keelctl job reset", loss.ResetTo)}}
 	}
 	return s.explain(fmt.Errorf("reading partition %d: %w", p.Partition, p.Err))

@@ -23,6 +23,8 @@ const (
 	firstBatch, maxBatch = 64, 2000
 	// A batch is sized to stay within these. A request may have twice the items and four times the bytes.
 	aimItems, aimBytes, aimTime = 5000, 2 << 20, time.Second
+	// aimWaits is how many round trips a batch may take if they are slow, because a smaller one would need them too.
+	aimWaits = 16
 	// starving is the number of conflicts in a row at which a worker asks the others to pause.
 	starving = 4
 )
@@ -95,7 +97,9 @@ func (w *worker) requests(spans []*span, most int, change func(*span)) (out []*r
 // catchUp gives a span all that the worker knows.
 func (w *worker) catchUp(s *span) {
 	to, p := &s.sent, s.of
-	to.Next, to.Watermark = max(to.Next, p.next), max(to.Watermark, p.watermark)
+	if to.Watermark = max(to.Watermark, p.watermark); p.next > to.Next {
+		to.Next, to.Epoch = p.next, max(to.Epoch, p.epoch)
+	}
 	to.Reached, to.Idle, to.Starved = max(to.Reached, w.watermark), p.idle, w.conflicts >= starving
 	to.Source = cmp.Or(to.Source, w.extent.ID)
 }
@@ -154,7 +158,7 @@ func (w *worker) send(ctx context.Context, f *flight) error {
 			r.add(m)
 		}
 	}
-	load := float64(time.Since(f.begun)+1) / float64(aimTime)
+	load := float64(time.Since(f.begun)+1) / float64(max(aimTime, aimWaits*w.longestWait))
 	for _, r := range f.requests {
 		items := len(r.content.Mutations) + len(r.content.Preconditions)
 		load = max(load, float64(items)/aimItems, float64(r.bytes)/aimBytes)

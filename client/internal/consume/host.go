@@ -20,6 +20,7 @@ const (
 )
 
 func (w *worker) run(ctx context.Context, b *txn.Batch) error {
+	w.longestWait = 0
 	w.watch = time.AfterFunc(stuck, func() {
 		if !w.reading.Load() {
 			w.Logger.Warn("a function does not return; it must not hold a lock while it reads state, "+
@@ -33,7 +34,11 @@ func (w *worker) run(ctx context.Context, b *txn.Batch) error {
 // waiting keeps the time until the returned function is called from counting as a function's.
 func (w *worker) waiting() func() {
 	w.reading.Store(true)
-	return func() { w.reading.Store(false) }
+	begun := time.Now()
+	return func() {
+		w.reading.Store(false)
+		w.longestWait = max(w.longestWait, time.Since(begun))
+	}
 }
 
 func (w *worker) Read(ctx context.Context, reads []*intercept.Read) {
@@ -46,7 +51,7 @@ func (w *worker) Proceed(ctx context.Context) error {
 	if time.Since(w.verified) < trust {
 		return nil
 	}
-	w.watch.Stop()
+	defer w.waiting()()
 	defer w.watch.Reset(stuck)
 	_, err := w.verify(ctx)
 	return err

@@ -43,6 +43,7 @@ type kit struct {
 	mu      sync.Mutex
 	id      string
 	start   int64
+	elected int64 // the offset from which records have the second leader epoch, unless it is 0
 	records [][]event
 }
 
@@ -187,7 +188,11 @@ func (w *worker) Poll(_ context.Context, wait time.Duration, limit int) (out []c
 	w.mu.Lock()
 	for p, at := range w.at {
 		for ; int(at) < len(w.records[p]) && len(out) < limit; at++ {
-			out, w.at[p] = append(out, consume.Record{Partition: p, Offset: at, Data: w.records[p][at]}), at+1
+			r := consume.Record{Partition: p, Offset: at, Epoch: 1, Data: w.records[p][at]}
+			if w.elected != 0 && at >= w.elected {
+				r.Epoch++
+			}
+			out, w.at[p] = append(out, r), at+1
 		}
 	}
 	w.mu.Unlock()

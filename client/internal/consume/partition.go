@@ -17,8 +17,8 @@ import (
 
 var errResharded = errors.New("the shards have changed")
 
-// progress is an offset and a watermark, as in owner.Span.
-type progress struct{ next, watermark uint64 }
+// progress is an offset with its epoch, and a watermark, as in owner.Span.
+type progress struct{ next, epoch, watermark uint64 }
 
 type partition struct {
 	id    int32
@@ -29,6 +29,8 @@ type partition struct {
 	polled     int64
 	lastRecord time.Time
 	idle       bool
+	// checked is the newest epoch that is known to begin after what the job has read.
+	checked uint64
 }
 
 // span has what the cluster has confirmed, and what it will have if all flights succeed.
@@ -144,10 +146,11 @@ func (w *worker) resetRemedy(p *partition, offset any) string {
 // position decides where a partition continues, once the topic is known to have that offset.
 func (w *worker) position(ctx context.Context, p *partition) error {
 	has := w.extent.Partitions[p.id]
-	foreign := func(s *span) bool {
-		return s.stored.Source != "" && s.stored.Source != w.extent.ID || int64(s.stored.Next) > has.End
-	}
+	foreign := func(s *span) bool { return s.stored.Source != "" && s.stored.Source != w.extent.ID }
 	low, high := p.offsets()
+	if slices.ContainsFunc(p.spans, func(s *span) bool { return !foreign(s) && int64(s.stored.Next) > has.End }) {
+		return w.truncated(p, high, fmt.Sprintf("the partition has only the offsets [%d, %d)", has.Start, has.End))
+	}
 	var problem *Problem
 	if slices.ContainsFunc(p.spans, foreign) {
 		problem = &Problem{Offset: high, Cause: ErrRecreated}
@@ -166,7 +169,7 @@ func (w *worker) position(ctx context.Context, p *partition) error {
 		}
 		err := w.store(ctx, p.spans, false, func(s *span) {
 			if foreign(s) || int64(s.stored.Next) < has.Start {
-				s.sent.Next, s.sent.Source = uint64(has.Start), w.extent.ID
+				s.sent.Next, s.sent.Epoch, s.sent.Source = uint64(has.Start), 0, w.extent.ID
 			}
 		})
 		if err != nil {
@@ -174,7 +177,7 @@ func (w *worker) position(ctx context.Context, p *partition) error {
 		}
 	}
 	p.polled, _ = p.offsets()
-	p.progress = progress{uint64(p.polled), p.spans[0].stored.Watermark}
+	p.progress = progress{next: uint64(p.polled), watermark: p.spans[0].stored.Watermark}
 	for _, s := range p.spans {
 		p.watermark = min(p.watermark, s.stored.Watermark)
 	}
@@ -184,7 +187,7 @@ func (w *worker) position(ctx context.Context, p *partition) error {
 func (w *worker) seek() error {
 	offsets := map[int32]int64{}
 	for id, p := range w.partitions {
-		offsets[id] = p.polled
+		offsets[id] = w.firstRead(p)
 	}
 	return w.Source.Seek(w.extent.ID, offsets)
 }

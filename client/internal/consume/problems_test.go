@@ -5,12 +5,16 @@ import (
 	"errors"
 	"io"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	pb "github.com/keelstate/keelstate/api/keelstatepb"
 	keel "github.com/keelstate/keelstate/client"
 	"github.com/keelstate/keelstate/client/internal/consume"
+	"github.com/keelstate/keelstate/client/internal/intercept"
 	"github.com/keelstate/keelstate/client/keeltest/cluster"
+	"github.com/keelstate/keelstate/internal/state/owner"
 )
 
 func (k *kit) wantStop(cause error, texts ...string) {
@@ -55,6 +59,14 @@ func TestProblemStopsTheWorkerUntilItIsAccepted(t *testing.T) {
 	}
 }
 
+func nested(depth int, f func()) {
+	if depth > 0 {
+		nested(depth-1, f)
+	} else {
+		f()
+	}
+}
+
 func TestFailedFunctionStoresAllBeforeItAndNothingOfItsRecord(t *testing.T) {
 	k := newKit(t, 1, cluster.Options{})
 	count, counting := k.counting(), k.onRecord
@@ -65,10 +77,14 @@ func TestFailedFunctionStoresAllBeforeItAndNothingOfItsRecord(t *testing.T) {
 		cause error
 		do    func(context.Context) // it ignores errors
 	}{
-		"panic: EOF":  {consume.ErrFunction, func(context.Context) { panic(io.EOF) }},
-		"only under":  {keel.ErrInvalid, func(ctx context.Context) { _, _ = count.Set(ctx, "b", 9) }},
-		"cannot be a": {keel.ErrInvalid, func(ctx context.Context) { _, _, _ = count.Get(ctx, 1.5) }},
-		"never fire":  {keel.ErrInvalid, func(ctx context.Context) { _, _ = timers.Set(ctx, "a", time.Now()) }},
+		"panic: EOF":      {consume.ErrFunction, func(context.Context) { panic(io.EOF) }},
+		"only under":      {keel.ErrInvalid, func(ctx context.Context) { _, _ = count.Set(ctx, "b", 9) }},
+		"cannot be a":     {keel.ErrInvalid, func(ctx context.Context) { _, _, _ = count.Get(ctx, 1.5) }},
+		"never fire":      {keel.ErrInvalid, func(ctx context.Context) { _, _ = timers.Set(ctx, "a", time.Now()) }},
+		"another context": {keel.ErrInvalid, func(context.Context) { _, _ = count.Set(t.Context(), "a", 9) }},
+		"pass on": {keel.ErrInvalid, func(context.Context) {
+			nested(200, func() { _, _ = count.Load(t.Context(), "a") })
+		}},
 		"cluster refuse": {keel.ErrTooLarge, func(ctx context.Context) {
 			_, _ = large.Set(ctx, "a", make([]byte, 5<<20))
 		}},
@@ -102,4 +118,65 @@ func TestNoResetIsSuggestedThatWouldRepeatRecords(t *testing.T) {
 	if err := k.fail(0); !errors.Is(err, consume.ErrRemoved) || strings.Contains(err.Error(), "job reset") {
 		t.Errorf("got %v", err)
 	}
+}
+
+func TestTruncationStopsTheWorkerAlsoAfterThePartitionHasRegrown(t *testing.T) {
+	k := newKit(t, 1, cluster.Options{})
+	count := k.counting()
+	k.options.OnProblem = func(context.Context, *consume.Problem) error { return nil }
+	k.produce(0, event{"a", 0}, event{"a", 1}, event{"a", 2})
+	w := k.run(0)
+	k.awaitEnd()
+	w.stop()
+	k.records[0], k.elected = k.records[0][:2], 2
+	k.wantStop(consume.ErrTruncated, "offset 3", "[0, 2)", "job reset")
+	k.produce(0, event{"a", 3}, event{"a", 4})
+	for range 2 {
+		k.wantStop(consume.ErrTruncated, "offset 3", "epoch 0, which is at offset 2")
+	}
+	k.elected = 3 // a clean election
+	for range 2 {
+		k.produce(0, event{"a", 5})
+		w = k.run(0)
+		k.awaitEnd()
+		w.stop()
+	}
+	k.want("count", must(count.Load(t.Context(), "a")).Value, 6)
+}
+
+func TestFunctionIsNotBlamedForReadsThatAnotherWriterCameBetween(t *testing.T) {
+	k := newKit(t, 1, cluster.Options{})
+	debit := must(keel.DeclareValue(t.Context(), k.space, "debit", keel.Int64))
+	credit := must(keel.DeclareValue(t.Context(), k.space, "credit", keel.Int64))
+	book := sync.OnceFunc(func() {
+		must(k.client.Batch().Add(debit.SetOp("a", 5), credit.SetOp("a", 5)).Commit(t.Context()))
+	})
+	k.onRecord = func(ctx context.Context, e event) error {
+		var other sync.WaitGroup
+		before := must(debit.Load(ctx, e.key)).Value
+		other.Go(book)
+		if other.Wait(); must(credit.Load(ctx, e.key)).Value != before {
+			return errors.New("the books do not balance")
+		}
+		return nil
+	}
+	k.produce(0, event{"a", 0}, event{})
+	k.wantStop(errNoKey, "offset 1")
+}
+
+func TestLostPositionStopsTheWorkerUntilItIsAccepted(t *testing.T) {
+	k, ctx := newKit(t, 1, cluster.Options{}), t.Context()
+	count := k.counting()
+	k.produce(0, event{"a", 0})
+	_, store := intercept.Of(k.options.Job)
+	must(0, k.client.Ready(ctx))
+	left := intercept.SpanMutation(k.options.Job.Declaration().ID, 0, &owner.Span{Partition: "t-0", Hi: 1, Stamp: 1})
+	must(0, store.Write(ctx, store.Shards()[0], &pb.WriteRequest{Mutations: []*pb.Mutation{left}})(ctx))
+	for range 2 {
+		k.wantStop(consume.ErrLost, "partition 0", "restore a checkpoint")
+	}
+	k.options.OnProblem = func(context.Context, *consume.Problem) error { return nil }
+	k.run(0)
+	k.awaitEnd()
+	k.want("count", must(count.Load(ctx, "a")).Value, 1)
 }

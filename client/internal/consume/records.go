@@ -1,6 +1,7 @@
 package consume
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,6 +30,12 @@ func (w *worker) poll(ctx context.Context) {
 	entries, now := make([]entry, len(records)), time.Now()
 	for i, r := range records {
 		e, p := &entries[i], w.partitions[r.Partition]
+		if p != nil && r.Epoch > p.checked {
+			if err := w.checkEpoch(p, r); err != nil {
+				w.stop = err
+				break
+			}
+		}
 		if p == nil || r.Offset < p.polled {
 			continue
 		}
@@ -96,7 +103,7 @@ func (w *worker) apply(ctx context.Context) error {
 		if _, noted := f.before[p]; !noted {
 			f.before[p] = p.progress
 		}
-		if p.next = uint64(e.Offset) + 1; !e.Time.IsZero() {
+		if p.next, p.epoch = uint64(e.Offset)+1, max(p.epoch, e.Epoch); !e.Time.IsZero() {
 			p.watermark = max(p.watermark, e.timeMs-min(e.timeMs, uint64(w.Lateness.Milliseconds()))+1)
 		}
 	}
@@ -125,7 +132,8 @@ func (w *worker) task(e *entry) txn.Task {
 }
 
 // failedTask returns the task that has ended a batch, or -1 if that was no function's fault. A function may have
-// read what a failed flight was to write, or what the worker's successor has written.
+// read what a failed flight was to write, or two states between which another writer came. So it is blamed only once
+// the shard has confirmed its reads.
 func (w *worker) failedTask(ctx context.Context, f *flight, tasks []txn.Task, cause error) (int, error) {
 	if err := w.Settle(ctx); err != nil {
 		return -1, err
@@ -133,7 +141,8 @@ func (w *worker) failedTask(ctx context.Context, f *flight, tasks []txn.Task, ca
 	if !errors.Is(cause, txn.ErrTask) {
 		return -1, w.retry(f, cause)
 	}
-	if _, err := w.verify(ctx); err != nil {
+	f.KeepFailedReads()
+	if err := cmp.Or(w.send(ctx, f), w.Settle(ctx)); err != nil {
 		return -1, err
 	}
 	i := slices.IndexFunc(tasks, func(t txn.Task) bool { return t.Err != nil })

@@ -23,6 +23,8 @@ import (
 type Record struct {
 	Partition int32
 	Offset    int64
+	// Epoch is the record's leader epoch plus 1. It is 0 if that is unknown, and without Data.
+	Epoch uint64
 	// Data is for Options.Prepare. It is nil at an offset without a record, such as the end of a transaction.
 	Data any
 }
@@ -60,7 +62,8 @@ func (f Fatal) Error() string { return f.Err.Error() }
 
 // The causes of problems. Package kafka describes them.
 var (
-	ErrRecreated = errors.New("the topic was recreated or truncated")
+	ErrRecreated = errors.New("the topic was recreated")
+	ErrTruncated = errors.New("the partition has lost records that the job has passed")
 	ErrRemoved   = errors.New("retention has removed records that the job has not read")
 	ErrLost      = errors.New("a recovery has lost the position of some key groups")
 	ErrFunction  = errors.New("the function has failed")

@@ -169,3 +169,16 @@ func TestBatchThatOutgrowsARequestIsDivided(t *testing.T) {
 	k.awaitEnd()
 	k.want("elements", len(must(list.Get(t.Context(), "a"))), 11_000)
 }
+
+func TestUserFunctionDoesNotAddToAnExpiredAccumulator(t *testing.T) {
+	k, ctx := newKit(t, 1, cluster.Options{}), t.Context()
+	space := k.space.WithTTL(keel.TTL{Duration: time.Minute, EventTime: true, ReturnExpired: true})
+	sum := must(keel.DeclareReducingFunc(ctx, space, "sum", keel.Int64, func(a, b int64) int64 { return a + b }))
+	must(sum.Add(ctx, "a", 5))
+	must(0, space.AdvanceWatermark(ctx, time.Unix(100, 0)))
+	k.onRecord = func(ctx context.Context, e event) error { _, err := sum.Add(ctx, e.key, e.n); return err }
+	k.produce(0, event{"a", 100}, event{"a", 110})
+	k.run(0)
+	k.awaitEnd()
+	k.want("sum", must(sum.Load(ctx, "a")).Value, 210)
+}

@@ -74,6 +74,8 @@ type worker struct {
 	// watch reports a function that does not return. reading says that the worker itself waits.
 	watch   *time.Timer
 	reading atomic.Bool
+	// longestWait is that for the cluster, since the functions of the last batch began.
+	longestWait time.Duration
 	holding
 }
 
@@ -101,14 +103,12 @@ func Run(ctx context.Context, o Options) error {
 	client, store := intercept.Of(o.Job)
 	w := &worker{Options: o, Store: store, client: client.(*keel.Client), label: label(),
 		stamp: rand.Uint64() >> 1, limit: firstBatch, warned: map[string]time.Time{}}
-	t, err := w.client.Topology(ctx)
-	if err == nil {
-		err = w.checkJob(ctx, t.GetClusterVersion())
-	}
+	w.runner = txn.Runner{Host: w, KeyType: o.Job.Declaration().KeyType}
+	err := Persist(ctx, o.Logger, func() error { return w.checkJob(ctx) })
 	if err != nil {
 		return err
 	}
-	w.runner = txn.Runner{Host: w, Cluster: t.GetClusterId(), KeyType: o.Job.Declaration().KeyType}
+	intercept.Watch(w.runner.Cluster)
 	defer w.runner.Close()
 	for _, set := range o.Timers {
 		w.runner.Timers = append(w.runner.Timers, set.ID)
@@ -129,6 +129,22 @@ func Run(ctx context.Context, o Options) error {
 	return err
 }
 
+// Persist repeats a call until the cluster answers it, whatever timeout the client has. If the context ends first,
+// it returns the context's error.
+func Persist(ctx context.Context, log *slog.Logger, call func() error) error {
+	for backoff := firstBackoff; ctx.Err() == nil; backoff = min(2*backoff, maxBackoff) {
+		err := call()
+		if err == nil || refused(err) {
+			return err
+		}
+		if backoff == firstBackoff && ctx.Err() == nil {
+			log.Warn("the worker waits for the cluster", "cause", err)
+		}
+		pause(ctx, backoff)
+	}
+	return ctx.Err()
+}
+
 func label() string {
 	text := fmt.Sprint("pid ", os.Getpid())
 	if host, err := os.Hostname(); err == nil && owner.CheckLabel("", text+" on "+host) == nil {
@@ -137,8 +153,12 @@ func label() string {
 	return text
 }
 
-func (w *worker) checkJob(ctx context.Context, clusterVersion uint32) error {
-	if clusterVersion < 5 {
+func (w *worker) checkJob(ctx context.Context) error {
+	t, err := w.client.Topology(ctx)
+	if err != nil {
+		return err
+	}
+	if w.runner.Cluster = t.GetClusterId(); t.GetClusterVersion() < 5 {
 		return keel.NewError(keel.ErrPrecondition, keel.OutcomeNotApplied, "cluster_version",
 			"a consumer needs cluster version 5; upgrade every node, then run: keelctl cluster upgrade finalize")
 	}

@@ -2,16 +2,21 @@ package consume_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 
 	pb "github.com/keelstate/keelstate/api/keelstatepb"
 	"github.com/keelstate/keelstate/broadcast/meta"
 	keel "github.com/keelstate/keelstate/client"
+	"github.com/keelstate/keelstate/client/internal/consume"
+	"github.com/keelstate/keelstate/client/internal/intercept"
 	"github.com/keelstate/keelstate/client/keeltest/cluster"
 	node "github.com/keelstate/keelstate/cluster"
 )
@@ -136,4 +141,48 @@ func TestWorkerReadsAgainWhatARollbackHasUndone(t *testing.T) {
 	must(0, k.client.RollBack(ctx, last.GetNumber()))
 	k.produce(0, event{"a", 21})
 	k.await("both", "[10:2 20:1]", closed)
+}
+
+// logged is a log that calls a function with each line.
+type logged func(string)
+
+func (l logged) Write(line []byte) (int, error) { l(string(line)); return len(line), nil }
+
+func TestWorkerWithACallTimeoutWaitsForAClusterThatIsAwayAtItsStart(t *testing.T) {
+	k := newKit(t, 1, cluster.Options{Engine: "rocks"})
+	k.produce(0, event{})
+	_, o := k.newWorker(0)
+	space := k.Client(keel.WithCallTimeout(time.Second)).Keyspace("k", keel.String.Type())
+	k.Nodes().Eventually("the job opens", func() (err error) {
+		o.Job, err = keel.OpenJob(t.Context(), space, "job")
+		return err
+	})
+	k.Stop(0)
+	back := sync.OnceFunc(func() { k.Start(0) })
+	o.Logger = slog.New(slog.NewTextHandler(logged(func(string) { back() }), nil))
+	if err := consume.Run(context.WithoutCancel(t.Context()), o); !errors.Is(err, errNoKey) {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestWorkerThatKeepsLosingAsksForAPauseUntilItSucceeds(t *testing.T) {
+	k := newKit(t, 1, cluster.Options{})
+	count, counting := k.counting(), k.onRecord
+	_, store := intercept.Of(k.options.Job)
+	starved := func() any { return must(store.Spans(t.Context()))["t-0"][0].Starved }
+	k.onRecord = func(ctx context.Context, e event) error {
+		var rival sync.WaitGroup
+		defer rival.Wait()
+		defer rival.Go(func() {
+			if starved() == false {
+				must(count.Set(t.Context(), e.key, 10))
+			}
+		})
+		return counting(ctx, e)
+	}
+	k.produce(0, event{"a", 1})
+	k.run(0)
+	k.awaitEnd()
+	k.await("the request ends", false, starved)
+	k.want("count", must(count.Load(t.Context(), "a")).Value, 11)
 }

@@ -48,6 +48,7 @@ type Key struct {
 	bytes       []byte
 	first, last *Task
 	views       []*view
+	failed      bool
 }
 
 // Batch is some tasks. The zero value has none.
@@ -67,6 +68,12 @@ func (b *Batch) Add(key []byte, g keygroup.Group, t *Task) {
 	}
 	k := &Key{Group: g, bytes: key, first: t, last: t}
 	b.Keys, b.byKey[string(key)] = append(b.Keys, k), k
+}
+
+// KeepFailedReads leaves of a batch that has ended with ErrTask only the conditions of the key that has failed.
+func (b *Batch) KeepFailedReads() {
+	k := b.Keys[slices.IndexFunc(b.Keys, func(k *Key) bool { return k.failed })]
+	*b = Batch{Keys: []*Key{{Group: k.Group, Preconditions: k.Preconditions}}}
 }
 
 // SetsTimer reports whether the batch sets a timer of a set at or before a time.

@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"iter"
-	"runtime/debug"
 
 	keel "github.com/keelstate/keelstate/client"
 	"github.com/keelstate/keelstate/client/internal/intercept"
@@ -112,20 +110,10 @@ func (r *Runner) runKey(co *routine, k *Key) {
 			return
 		}
 		c := &call{Context: r.ctx, runner: r, routine: co, key: k, task: t}
-		if err := c.end(guarded(c, t.Run)); err != nil && r.failure == nil {
-			t.Err, r.failure = err, ErrTask
+		if err := c.end(intercept.Guard(c, t.Run)); err != nil && r.failure == nil {
+			t.Err, k.failed, r.failure = err, true, ErrTask
 		}
 	}
-}
-
-// guarded turns a panic into an error, so that the consumer can name the record.
-func guarded(ctx context.Context, f func(context.Context) error) (err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
-		}
-	}()
-	return f(ctx)
 }
 
 // Close ends the coroutines.
