@@ -31,6 +31,8 @@ type Broker struct {
 	// Client produces to the partition that a record names.
 	Client               *kgo.Client
 	Address, SASLAddress string
+	// Certificate is that of the SASL port, which speaks TLS.
+	Certificate []byte
 
 	command []string
 	log     string
@@ -42,14 +44,19 @@ func Start(ctx context.Context, root, dir string) (*Broker, error) {
 	if err != nil {
 		return nil, err
 	}
+	keys := filepath.Join(dir, "kafka.pem")
 	port := func(address string) string { return address[strings.LastIndex(address, ":")+1:] }
 	b := &Broker{Address: a[0], SASLAddress: a[2], log: filepath.Join(dir, "kafka.log"), command: []string{
 		filepath.Join(root, "scripts/kafka.sh"), filepath.Join(dir, "kafka"), port(a[0]), port(a[1]),
 		fmt.Sprintf("listeners=PLAINTEXT://%s,CONTROLLER://%s,SASL://%s", a[0], a[1], a[2]),
-		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL:SASL_PLAINTEXT",
+		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL:SASL_SSL",
+		"ssl.keystore.type=PEM", "ssl.keystore.location=" + keys,
 		"sasl.enabled.mechanisms=PLAIN", "log.cleaner.backoff.ms=200",
 		"listener.name.sasl.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule " +
 			fmt.Sprintf("required user_%s=%q;", User, Password)}}
+	if b.Certificate, err = writeKeyStore(keys); err != nil {
+		return nil, err
+	}
 	if b.Client, err = b.NewClient(); err != nil {
 		return nil, err
 	}

@@ -17,6 +17,7 @@ func checkKafkaInPython(t *testing.T, c *nodes, b *broker.Broker) {
 	noError(t, err)
 	p := installPython(t)
 	p.env = []string{"PYTHONPATH=" + p.installed + ":" + extra, "KAFKA_BROKER=" + b.Address,
+		"KAFKA_CERTIFICATE=" + string(b.Certificate),
 		"KAFKA_SASL_BROKER=" + b.SASLAddress, "KAFKA_USER=" + broker.User, "KAFKA_PASSWORD=" + broker.Password}
 	p.start(t, c, "test_kafka_functions", "test_kafka_topics", "test_kafka_workers")()
 }

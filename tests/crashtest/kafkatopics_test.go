@@ -2,6 +2,8 @@ package crashtest
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -156,11 +158,14 @@ func (t *topicTrial) badRecords() {
 
 func (t *topicTrial) sasl() {
 	t.create("1")
+	trusted := x509.NewCertPool()
 	login := func(password string) []kgo.Opt {
-		return []kgo.Opt{kgo.SASL(plain.Auth{User: broker.User, Pass: password}.AsMechanism())}
+		return []kgo.Opt{kgo.SASL(plain.Auth{User: broker.User, Pass: password}.AsMechanism()),
+			kgo.DialTLSConfig(&tls.Config{RootCAs: trusted})}
 	}
 	t.Brokers, t.Options = []string{t.b.SASLAddress}, []kgo.Opt{kgo.ConsumeTopics("other")}
 	t.wantStop(keel.ErrInvalid, "set Group and Topic")
+	trusted.AppendCertsFromPEM(t.b.Certificate)
 	t.Options = login("wrong")
 	t.wantStop(kerr.SaslAuthenticationFailed, "check Options")
 	t.Options = login(broker.Password)

@@ -80,9 +80,25 @@ class Functions(KafkaTest):
 
         self.create()
         self.produce([("k", 1)])
-        self.start(on_record=disturbed, decode=lambda data: [int(data)])
-        self.eventually(self.offsets, [1])
+        with self.assertLogs("keelstate", "WARNING") as logs:
+            self.start(on_record=disturbed, decode=lambda data: [int(data)])
+            self.eventually(self.offsets, [1])
+        self.assertIn("another thread writes a key", str(logs.output))
         self.assertEqual(self.totals(), {"k": 106})
+
+    def test_a_function_is_not_blamed_for_reads_that_a_writer_came_between(self):
+        credit = self.space.value("credit", INT64)
+
+        def audit(record):
+            if (debit := self.total.get("k")) is None:
+                both = self.total.set_op("k", 5), credit.set_op("k", 5)
+                self.threads.submit(self.client.commit, *both).result()
+            self.assertEqual(credit.get("k"), debit)
+
+        self.create()
+        self.produce([("k", 1)])
+        self.start(on_record=audit)
+        self.eventually(self.offsets, [1])
 
     def test_the_records_before_a_failure_are_stored(self):
         def divide(record):

@@ -2,12 +2,14 @@
 
 import os
 from contextlib import closing
+from unittest import mock
 
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, Producer, TopicCollection, TopicPartition
 from confluent_kafka.admin import NewPartitions
 
 from broker import ADMIN, BROKER, QUICK, KafkaTest, results
 from keelstate import Error, InvalidArgument
+from keelstate._consume.topic import Topic
 from keelstate.kafka import Problem
 
 
@@ -79,6 +81,23 @@ class Topics(KafkaTest):
         self.eventually(self.offsets, [6])
         self.assertEqual((self.totals(), causes), ({"k": 611}, {"removed", "recreated"}))
 
+    def test_records_of_a_newer_leader_before_the_offset_stop_the_worker(self):
+        def elected(first, poll=Topic.poll):
+            def with_epochs(*arguments):
+                polled, error = poll(*arguments)
+                return [(p, at, epoch and epoch + (at >= first), m) for p, at, epoch, m in polled], error
+            return mock.patch.object(Topic, "poll", with_epochs)
+
+        self.create()
+        self.produce([("k", 1), ("k", 1), ("k", "bad"), ("k", 1)])
+        self.failure(Problem, "offset 2")
+        with elected(1):
+            problem = self.failure(Problem, "offset 2: .*at offset 1 or before", on_problem=id)
+        with elected(2):
+            self.start(on_problem=id)
+            self.eventually(lambda: {(span.next, span.epoch) for span in self.spans()}, {(4, 2)})
+        self.assertEqual((problem.cause, self.totals()), ("truncated", {"k": 3}))
+
     def test_added_partitions_are_read(self):
         self.create()
         self.produce([("k", 1)])
@@ -95,7 +114,8 @@ class Topics(KafkaTest):
         self.create()
         self.produce([("k", 1)])
         broker, login = os.environ["KAFKA_SASL_BROKER"], {
-            "security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN",
+            "security.protocol": "SASL_SSL", "sasl.mechanism": "PLAIN",
+            "ssl.ca.pem": os.environ["KAFKA_CERTIFICATE"],
             "sasl.username": os.environ["KAFKA_USER"], "sasl.password": os.environ["KAFKA_PASSWORD"]}
         self.failure(Error, "unauthenticated", brokers=broker, config=login | {"sasl.password": "wrong"})
         self.start(brokers=broker, config=login | {"partition.assignment.strategy": "range"})

@@ -4,8 +4,11 @@ import json
 import signal
 import sys
 import threading
+from unittest import mock
 
 from broker import KafkaTest
+from keelstate import Error
+from keelstate.kafka import Problem
 from support import NodeTest
 
 KEYS = [f"k{n}" for n in range(20)]
@@ -31,6 +34,13 @@ class Workers(KafkaTest):
         self.start(on_record=note)
         self.eventually(self.offsets, [400])
         self.assertEqual((sorted(seen), self.totals()), (list(range(400)), dict.fromkeys(KEYS, 20)))
+
+    def test_a_cluster_that_is_away_at_the_start_is_waited_for(self):
+        self.create()
+        self.produce([("k", 1)])
+        with mock.patch.object(type(self.space), "job", side_effect=[Error("unavailable", ""), self.job]):
+            self.start()
+            self.eventually(self.offsets, [1])
 
     def test_two_workers_share_their_keys(self):
         def note(record):
@@ -80,3 +90,10 @@ class Changes(KafkaTest, NodeTest):
         self.start(on_record=replaced)
         self.eventually(self.offsets, [2])
         self.assertEqual(self.totals(), {"k": 1})
+
+    def test_an_offset_beyond_the_end_is_not_for_the_handler(self):
+        self.create()
+        self.produce([("k", 1), ("k", "bad")])
+        self.failure(Problem, "offset 1")
+        self.keelctl("job", "reset", self.name, self.name, f"{self.name}-0", "--offset", 20, "--yes")
+        self.failure(Problem, r"offset 20: .*only the offsets \[0, 2\)", on_problem=id)

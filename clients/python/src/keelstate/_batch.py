@@ -10,7 +10,7 @@ from typing import Self
 from ._api import Api
 from ._era import Era
 from ._errors import Error, OutcomeUnknown, PartlyApplied, from_detail, invalid, kind_of
-from ._intercept import NO_CONDITIONS, Call, interceptor
+from ._intercept import NO_CONDITIONS, Call, announce_write, interceptor
 from ._lane import Write
 from ._operations import Mutations
 from ._parts import Content
@@ -247,6 +247,8 @@ async def commit_one_key(api: Api, mutations: Sequence[pb.Mutation],
     if len({m.key for m in mutations} | {c.key for c in conditions}) != 1:
         raise invalid("a commit has one key, in any states and namespaces; use Client.batch for more",
                       "mutations")
+    for mutation in mutations[:1]:
+        announce_write(mutation.key)
     if not (api.direct or api.writer.busy or interceptor(api)):  # a routed write could overtake open batches
         await api.write_routed(mutations, conditions)
         return

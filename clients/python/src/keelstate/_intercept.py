@@ -1,6 +1,6 @@
 """Within the function of a consumer, the handles read and write through its Call. See docs/kafka.md."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, NoReturn, Protocol
 
@@ -40,6 +40,7 @@ class Call(Protocol):
 
 
 current: ContextVar[Call | None] = ContextVar("keelstate_function", default=None)
+watchers: list[Callable[[bytes], None]] = []  # one for each consumer that runs
 
 
 def interceptor(api: "Api") -> Call | None:
@@ -51,3 +52,10 @@ def interceptor(api: "Api") -> Call | None:
 def refuse_in_function(api: "Api", remedy: str) -> None:
     if call := interceptor(api):
         call.refuse(remedy)
+
+
+def announce_write(key: bytes) -> None:
+    """Tell the consumers of a write that none of their functions makes."""
+    if watchers and current.get() is None:
+        for watch in tuple(watchers):
+            watch(key)

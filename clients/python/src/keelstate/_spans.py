@@ -13,7 +13,7 @@ from .v1 import cluster_pb2
 from .v1 import state_pb2 as pb
 
 _VERSION = 1
-_IDLE, _STARVED = 1, 2
+_IDLE, _STARVED, _HAS_EPOCH = 1, 2, 4
 
 
 class Span(NamedTuple):
@@ -31,10 +31,12 @@ class Span(NamedTuple):
     partition: str = ""
     source: str = ""
     label: str = ""
+    epoch: int = 0
 
     def encode(self) -> bytes:
+        flags = self.idle * _IDLE | self.starved * _STARVED
         head = numbers(_VERSION, self.lo, self.hi, self.stamp, self.next, self.watermark, self.reached,
-                       self.committed_ms, self.idle * _IDLE | self.starved * _STARVED)
+                       self.committed_ms, *((flags | _HAS_EPOCH, self.epoch) if self.epoch else (flags,)))
         return head + b"".join([sized(text.encode()) for text in (self.partition, self.source, self.label)])
 
 
@@ -47,13 +49,15 @@ def parse_span(data: bytes) -> Span:
         if (version := reader.number()) != _VERSION:
             raise Error("format_version", f"a span has version {version}; upgrade this client")
         lo, hi, stamp, offset, watermark, reached, committed_ms, flags = [reader.number() for _ in range(8)]
+        if epoch := flags & _HAS_EPOCH and reader.number():
+            flags -= _HAS_EPOCH
         partition, source, label = [reader.sized().decode() for _ in range(3)]
         if reader.more or max(lo, hi) > MAX_GROUPS or flags > _IDLE | _STARVED:
             raise ValueError("a field is unknown or out of range")
     except ValueError as e:
         raise Error("corrupt", f"a span cannot be read: {e}") from None
     return Span(lo, hi, stamp, offset, watermark, reached, committed_ms, bool(flags & _IDLE),
-                bool(flags & _STARVED), partition, source, label)
+                bool(flags & _STARVED), partition, source, label, epoch)
 
 
 def tile(stored: Sequence[Span], cuts: Iterable[int], key_groups: int) -> tuple[list[Span], bool]:

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 _MAX_FLIGHTS = 3
 # A batch is sized to stay within these. A request may have twice the items and four times the bytes.
 _AIM_ITEMS, _AIM_BYTES, _AIM_SECONDS = 5000, 2 << 20, 1.0
+_AIM_WAITS = 16  # how many slow round trips a batch may take, because a smaller one would need them too
 _TRUST_SECONDS = 1.0  # for how long a worker calls functions without looking whether it has been replaced
 
 
@@ -25,7 +26,7 @@ class Flight(Batch):
     def __init__(self, tasks: Sequence[Task]) -> None:
         self.size, self.first, self.begun = len(tasks), tasks[0], time.monotonic()
         self.entries: list["Entry"] = []
-        self.before: dict[Partition, tuple[int, int]] = {}  # the offset and watermark
+        self.before: dict[Partition, tuple[int, int, int]] = {}  # the offset, epoch and watermark
         self.touched: set[Held] = set()
         self.requests: list[Request] = []
 
@@ -44,17 +45,23 @@ class Flights:
     def proceed(self) -> None:
         """Keep a worker that was paused from calling functions for what its successor has stored."""
         if time.monotonic() - self._holding.verified >= _TRUST_SECONDS:
-            self._holding.verify()
+            with self._worker.runner.waiting():
+                self._holding.verify()
 
     def run(self, flight: Flight) -> TaskFailed | None:
         """Call the functions. Return a failure if it is a function's fault, and raise any other."""
         if (failure := self._worker.runner.run(self, flight)) is None:
             return None
-        # A function may have read what a failed flight was to write, or what a successor has written.
+        # A function may have read what a failed flight was to write, or two states between which another
+        # writer came. So it is blamed only once the shard has confirmed its reads.
         self.settle()
         if not isinstance(failure, TaskFailed):
             raise self._retry(flight, failure)
-        self._holding.verify()
+        (key,) = [key for key in flight.values() if failure.task in key.tasks]
+        flight.clear()
+        flight[key.data], key.mutations = key, []
+        self.send(flight)
+        self.settle()
         return failure
 
     def send(self, flight: Flight) -> None:
@@ -68,7 +75,8 @@ class Flights:
             request.conditions += key.conditions
             for mutation in key.mutations:
                 request.mutations.append(mutation.SerializeToString())
-        load = max(time.monotonic() - flight.begun, 1e-9) / _AIM_SECONDS
+        seconds = max(_AIM_SECONDS, _AIM_WAITS * self._worker.runner.longest_wait)
+        load = max(time.monotonic() - flight.begun, 1e-9) / seconds
         for request in flight.requests:
             items = request.mutations + request.conditions
             load = max(load, len(items) / _AIM_ITEMS, sum(map(len, items)) / _AIM_BYTES)
@@ -98,7 +106,7 @@ class Flights:
         for flight in reversed(flights):
             self._holding.queue[:0] = flight.entries
             for partition, before in flight.before.items():
-                partition.next, partition.watermark = before
+                partition.next, partition.epoch, partition.watermark = before
             for span in flight.touched:
                 span.sent = span.stored
         for failure in failures:

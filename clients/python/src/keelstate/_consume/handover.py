@@ -7,6 +7,7 @@ from .._owner import process_label
 from .._spans import Spans, tile
 from .holding import Holding, Partition
 from .problems import Fatal, Interrupted, Problem
+from .truncation import first_read, truncated
 
 
 def acquire(holding: Holding) -> None:
@@ -40,7 +41,8 @@ def release(holding: Holding, gone: set[int]) -> None:
 
 
 def _seek(holding: Holding) -> None:
-    holding.worker.topic.seek(holding.extent.id, {n: p.polled for n, p in holding.partitions.items()})
+    offsets = {number: first_read(holding, p) for number, p in holding.partitions.items()}
+    holding.worker.topic.seek(holding.extent.id, offsets)
 
 
 def _plan(holding: Holding, number: int, stored: Spans) -> Partition:
@@ -66,10 +68,13 @@ def _plan(holding: Holding, number: int, stored: Spans) -> Partition:
 def _check_position(holding: Holding, partition: Partition) -> None:
     """Report it if the topic lacks the job's offset, and then go to the oldest."""
     source, has = holding.extent.id, holding.extent.offsets[partition.number]
-    foreign = [s for s in partition.spans if s.stored.source not in ("", source) or s.stored.next > has.stop]
+    foreign = [s for s in partition.spans if s.stored.source not in ("", source)]
+    if any(s.stored.next > has.stop and s not in foreign for s in partition.spans):
+        raise truncated(holding, partition, max(partition.offsets()),
+                        f"the partition has only the offsets [{has.start}, {has.stop})")
     behind = [s for s in partition.spans if s.stored.next < has.start]
     if foreign:
-        cause, offset, text = "recreated", max(partition.offsets()), "the topic was recreated or truncated"
+        cause, offset, text = "recreated", max(partition.offsets()), "the topic was recreated"
     elif behind:
         cause, offset = "removed", min(partition.offsets())
         text = "retention has removed records that the job has not read"
@@ -81,4 +86,4 @@ def _check_position(holding: Holding, partition: Partition) -> None:
     holding.report(Problem(
         cause, f"{text}; the partition now has the offsets [{has.start}, {has.stop}); to apply all of them "
         f"to the state as it is, {remedy}", holding.options.topic, partition.number, offset))
-    holding.write({span: span.sent._replace(next=has.start, source=source) for span in foreign + behind})
+    holding.write({s: s.sent._replace(next=has.start, epoch=0, source=source) for s in foreign + behind})

@@ -52,7 +52,8 @@ class Partition:
     def __init__(self, number: int, name: str, tiles: list[Span]) -> None:
         self.number, self.name = number, name
         self.spans, self._ends = [Held(self, tile, tile) for tile in tiles], [tile.hi for tile in tiles]
-        self.next = self.watermark = 0  # after the batches that were sent
+        self.next = self.epoch = self.watermark = 0  # after the batches that were sent
+        self.checked = 0  # the newest epoch that is known to begin after what the job has read
         self.polled = 0  # the offset after the records that were queued
         self.last_record, self.idle = time.monotonic(), False
 
@@ -147,6 +148,7 @@ class Holding:
         sent, partition = span.sent, span.of
         return sent._replace(
             next=max(sent.next, partition.next), watermark=max(sent.watermark, partition.watermark),
+            epoch=max(sent.epoch, partition.epoch) if partition.next > sent.next else sent.epoch,
             reached=max(sent.reached, self.watermark), idle=partition.idle,
             starved=self.conflicts >= STARVING, source=sent.source or self.extent.id)
 

@@ -13,7 +13,8 @@ class Problem(Exception):
     """A worker cannot go on in a partition. The `message` has a remedy.
 
     `cause` is "no_key", "decode" or "time" for a bad record, whose `key` and `value` are given as bytes. It
-    is "removed", "recreated" or "lost" if the job cannot continue at `offset`. See docs/kafka.md.
+    is "removed", "recreated", "truncated" or "lost" if the job cannot continue at `offset`.
+    See docs/kafka.md.
     """
 
     def __init__(self, cause: str, message: str, topic: str, partition: int, offset: int,

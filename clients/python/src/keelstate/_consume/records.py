@@ -8,16 +8,17 @@ from .decode import BadRecord, Record
 from .flights import Flight, Flights, blame
 from .holding import MAX_BATCH, Holding, Partition
 from .problems import Fatal, Problem
+from .truncation import check_epoch
 
 
 class Entry(Task):
     """A record from its poll until all shards have stored it. Without a key, it only moves the offset."""
 
-    __slots__ = ("_holding", "of", "offset", "message", "record", "key")
+    __slots__ = ("_holding", "of", "offset", "epoch", "message", "record", "key")
 
-    def __init__(self, holding: Holding, of: Partition, offset: int, message: Any) -> None:
+    def __init__(self, holding: Holding, of: Partition, offset: int, epoch: int, message: Any) -> None:
         self._holding, self.of, self.offset, self.message = holding, of, offset, message
-        self.partition, self.time_ms = of.number, None
+        self.partition, self.epoch, self.time_ms = of.number, epoch, None
         self.record: Record[Any, Any] | None = None
         self.key: bytes | None = None
 
@@ -38,11 +39,13 @@ def poll(holding: Holding, seconds: float) -> None:
     polled, holding.after_queue = holding.worker.topic.poll(seconds, MAX_BATCH)
     now, decode = time.monotonic(), holding.options.decoder.decode
     try:
-        for number, offset, message in polled:
+        for number, offset, epoch, message in polled:
             partition = holding.partitions.get(number)
+            if partition and epoch > partition.checked:
+                check_epoch(holding, partition, offset, epoch)
             if partition is None or offset < partition.polled:
                 continue
-            entry = Entry(holding, partition, offset, message)
+            entry = Entry(holding, partition, offset, epoch, message)
             if message is not None:
                 partition.last_record, partition.idle = now, False
                 try:
@@ -90,8 +93,8 @@ def apply(holding: Holding, flights: Flights) -> None:
     del holding.queue[:len(entries)]
     for entry in entries:
         if (partition := entry.of) not in flight.before:
-            flight.before[partition] = partition.next, partition.watermark
-        partition.next = entry.offset + 1
+            flight.before[partition] = partition.next, partition.epoch, partition.watermark
+        partition.next, partition.epoch = entry.offset + 1, entry.epoch or partition.epoch
         if entry.time_ms is not None:
             partition.watermark = max(partition.watermark, entry.time_ms - lateness + 1, 1)
     flights.send(flight)

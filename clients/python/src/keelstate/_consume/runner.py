@@ -1,21 +1,24 @@
 """Runs the functions of a batch. Those of a key share a greenlet, which gives way when it needs a read."""
 
 import threading
+import time
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from contextvars import copy_context
 from typing import Any, Protocol
 
 from greenlet import getcurrent, greenlet
 
 from .._errors import Error
-from .._intercept import current
+from .._intercept import current, watchers
 from .._log import log
 from ..v1 import state_pb2 as pb
 from .batch import Batch, Key, Task
 from .call import Abandoned, Call
 from .store import Store
 from .view import State
+from .warner import Warner
 
 _STUCK_SECONDS = 10.0
 
@@ -43,10 +46,12 @@ class Runner:
 
     host: Host
 
-    def __init__(self, store: Store, timers: set[int]) -> None:
+    def __init__(self, store: Store, timers: set[int], warn: Warner) -> None:
         self.store, self.timers = store, timers
         self.states: dict[int, State] = {}
         self.must_settle = False  # a waiting read needs what earlier batches write
+        self.longest_wait = 0.0  # for the cluster, in the last batch
+        self._batch, self._warn = Batch(), warn
         self._home, self._context = getcurrent(), copy_context()
         self._todo: deque[Key] = deque()
         self._failure: Exception | None = None
@@ -59,18 +64,27 @@ class Runner:
         self._running: Task | None = None  # whose function has the thread
         self._closed = threading.Event()
         threading.Thread(target=self._watch, name="keelstate-functions", daemon=True).start()
+        watchers.append(self._notice_write)
 
     def run(self, host: Host, batch: Batch) -> Exception | None:
         """Return once no function runs any more. After a failure, nothing of the batch may be stored."""
         self.host, self._todo, self._failure = host, deque(batch.values()), None
+        self._batch, self.longest_wait = batch, 0.0
         while self._todo and not self._failure:
             (self._idle.pop() if self._idle else self._spawn()).switch()
         while self._waiting:
             waiting, self._waiting = self._waiting, []
-            self._read()
+            with self.waiting():
+                self._read()
             for routine in waiting:
                 routine.switch()
         return self._failure
+
+    @contextmanager
+    def waiting(self) -> Iterator[None]:
+        begun = time.monotonic()
+        yield
+        self.longest_wait = max(self.longest_wait, time.monotonic() - begun)
 
     def fetch(self, query: bytes, key_hash: int) -> pb.Answer:
         """Let the other keys run until all of them wait too. A key group may stand for the hash."""
@@ -104,6 +118,7 @@ class Runner:
     def close(self) -> None:
         """End the greenlets. After an interrupt, some may still be within a function."""
         self._closed.set()
+        watchers.remove(self._notice_write)
         self._failure = Error("closed", "the worker has stopped")
         for routine in self._all:
             while routine:
@@ -157,6 +172,12 @@ class Runner:
             self._running = None
             if self._failure:
                 return
+
+    def _notice_write(self, data: bytes) -> None:
+        """It only warns, because a function's thread cannot be told from a writer of its own."""
+        if (key := self._batch.get(data)) and self._running in key.tasks:
+            self._warn("another thread writes a key while its function runs", "if it works for that "
+                       "function, the write is not exactly once; use the handles in the function itself")
 
     def _watch(self) -> None:
         seen = None

@@ -17,8 +17,8 @@ from .settings import Settings
 _SERVE_SECONDS = 0.1
 _UNKNOWN_TOPIC = KafkaError.UNKNOWN_TOPIC_OR_PART, KafkaError.TOPIC_EXCEPTION
 
-# A partition, an offset and its Message. That is None at an offset without a record.
-Polled = tuple[int, int, Any]
+# A partition, an offset, its leader epoch plus 1 and its Message. Those are 0 and None without a record.
+Polled = tuple[int, int, int, Any]
 
 
 class Extent(NamedTuple):
@@ -70,9 +70,10 @@ class Topic:
         failure = None
         for message in self._messages(seconds, limit):
             if (error := message.error()) is None:
-                polled.append((message.partition(), message.offset(), message))
+                epoch = 0 if (epoch := message.leader_epoch()) is None else epoch + 1
+                polled.append((message.partition(), message.offset(), epoch, message))
             elif error.code() == KafkaError._PARTITION_EOF:  # past transaction markers and compacted offsets
-                polled.append((message.partition(), message.offset() - 1, None))
+                polled.append((message.partition(), message.offset() - 1, 0, None))
             else:
                 failure = self._fetch_failure(message, error)
                 break
@@ -102,7 +103,7 @@ class Topic:
         # Where it may not reset the offset, librdkafka names a truncation only in the text.
         if error.code() == KafkaError._LOG_TRUNCATION or "log truncation" in error.str():
             return Fatal(Problem(
-                "recreated", f"Kafka has lost records: {error.str()}; to read those that replace them, stop "
+                "truncated", f"Kafka has lost records: {error.str()}; to read those that replace them, stop "
                 "the workers and set their offset with: keelctl job reset", self._name, message.partition(),
                 message.offset()))
         return refusal(error) or KafkaAway(f"reading partition {message.partition()}: {error.str()}")

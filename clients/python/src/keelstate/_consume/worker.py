@@ -26,10 +26,26 @@ _FIRST_BACKOFF_SECONDS, _MAX_BACKOFF_SECONDS = 0.02, 2.0
 
 def work(keyspace: Keyspace[K], options: Options, settings: Settings, stop: Stop) -> None:
     """An exception that can come at any point, such as SystemExit, ends it without another write."""
-    store = Store(keyspace.job(options.group), stop)
+    warn = Warner(options.topic)
+    if (store := _open(keyspace, options.group, stop, warn)) is None:
+        return
     with (stop.on_interrupt(), closing(Topic(options.topic, settings)) as topic,
-          closing(Runner(store, {timers.state.id for timers in options.timers})) as runner):
-        _Loop(Lasting(options, store, topic, runner, Warner(options.topic)), stop).run()
+          closing(Runner(store, {timers.state.id for timers in options.timers}, warn)) as runner):
+        _Loop(Lasting(options, store, topic, runner, warn), stop).run()
+
+
+def _open(keyspace: Keyspace[K], group: str, stop: Stop, warn: Warner) -> Store | None:
+    """Wait for the cluster, whatever timeout the client has."""
+    backoff = _FIRST_BACKOFF_SECONDS
+    while not stop.requested:
+        try:
+            return Store(keyspace.job(group), stop)
+        except Error as e:
+            if refused(e) or keyspace._api.connection.closing:
+                raise
+            warn("the worker waits for the cluster", e)
+            stop.pause(backoff := min(2 * backoff, _MAX_BACKOFF_SECONDS))
+    return None
 
 
 class _Loop:
