@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"log"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -27,6 +28,7 @@ const valueBytes = 100
 var (
 	records = flag.Int("records", 1_000_000, "the records of the large topics, which have as many possible keys")
 	rounds  = flag.Int("rounds", 3, "how often each side is measured")
+	quick   = flag.Bool("quick", false, "measure only the Go consumer and plain batches")
 )
 
 type bench struct {
@@ -62,7 +64,10 @@ func run(ctx context.Context) (err error) {
 	defer b.Close()
 	defer b.cluster.Kill()
 	err = errors.Join(b.cluster.Grow(ctx, 3), b.cluster.Init(ctx, "--shards", "4"),
-		b.fill(ctx, "small", 8, *records/10), b.fill(ctx, "large", 8, *records), b.fill(ctx, "wide", 256, *records))
+		b.fill(ctx, "large", 8, *records))
+	if !*quick {
+		err = errors.Join(err, b.fill(ctx, "small", 8, *records/10), b.fill(ctx, "wide", 256, *records))
+	}
 	for round := 0; round < *rounds && err == nil; round++ {
 		err = b.round(ctx, round)
 	}
@@ -111,7 +116,7 @@ func (b *bench) side(ctx context.Context, program, topic string, round int) (res
 	name := fmt.Sprint(program, "-", topic, "-", round)
 	r, err := b.measure(ctx, program, topic, name, b.ends[topic])
 	var restarts []float64
-	for i := 0; i < 5 && err == nil && program == "go" && topic != "wide"; i++ {
+	for i := 0; i < 5 && err == nil && program == "go" && topic != "wide" && !*quick; i++ {
 		var again result
 		if err = b.fill(ctx, topic, 8, 1); err == nil {
 			again, err = b.measure(ctx, program, topic, name, 1)
@@ -129,6 +134,9 @@ func (b *bench) round(ctx context.Context, round int) (err error) {
 	sides := map[*result][2]string{&plain: {"plain", "large"}, &small: {"go", "small"}, &large: {"go", "large"},
 		&wide: {"go", "wide"}, &python: {"python", "large"}}
 	for to, s := range sides { // in varying order
+		if *quick && to != &plain && to != &large {
+			continue
+		}
 		if *to, err = b.side(ctx, s[0], s[1], round); err != nil {
 			return err
 		}
@@ -140,7 +148,9 @@ func (b *bench) round(ctx context.Context, round int) (err error) {
 		"time to the first record, with ten times the state": large.FirstRecordMs / small.FirstRecordMs,
 		"memory, with ten times the backlog":                 large.MiB / small.MiB,
 	} {
-		b.samples[name] = append(b.samples[name], ratio)
+		if ratio > 0 && !math.IsInf(ratio, 0) { // both sides have run
+			b.samples[name] = append(b.samples[name], ratio)
+		}
 	}
 	return nil
 }
