@@ -20,6 +20,7 @@ type flinkJob struct {
 	lineage    uint64
 	partitions int32
 	expiry     time.Duration
+	age        time.Duration // of the points that it takes
 
 	state, notices, points *keel.Branched
 }
@@ -89,8 +90,8 @@ func (j *flinkJob) point(n int) *flinkJob {
 	})
 	raw := []byte("KSRP\x01\x00\x00\x00\x00\x00\x00\x00\x00\x00")
 	for _, field := range []any{uint32(len(j.name)), []byte(j.name), uint32(0), uint64(1), uint64(n),
-		uint32(1), j.lineage, uint32(1), time.Now().UnixMilli(), uint32(2), uint32(1), uint64(60_000), uint64(10_000),
-		j.expiry.Milliseconds(), j.partitions, uint32(100)} {
+		uint32(1), j.lineage, uint32(1), time.Now().Add(-j.age).UnixMilli(), uint32(2), uint32(1), uint64(60_000),
+		uint64(10_000), j.expiry.Milliseconds(), j.partitions, uint32(100)} {
 		raw, _ = binary.Append(raw, binary.BigEndian, field)
 	}
 	raw = binary.BigEndian.AppendUint32(raw, crc32.Checksum(raw, crc32.MakeTable(crc32.Castagnoli)))

@@ -176,6 +176,7 @@ For a job without a whole point, it names the cluster checkpoint that has one, a
 			if err != nil {
 				return err
 			}
+			defer a.warnOfResuming(reply.GetJobs(), time.Now()) // below the table
 			return a.printPoints(reply, all, f.job != "")
 		},
 	}

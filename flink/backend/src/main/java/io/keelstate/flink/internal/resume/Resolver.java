@@ -102,8 +102,10 @@ final class Resolver {
     private CompletedCheckpointStorageLocation start(PointStore store, PointPath path, PointStore.Loaded point)
             throws IOException {
         Rewritten original = new Rewritten(path.toString(), point.metadata(), null);
-        Image image = taker.image(store, Metadata.load(original), Long.MAX_VALUE);
+        CheckpointMetadata metadata = Metadata.load(original);
+        Image image = taker.image(store, metadata, Long.MAX_VALUE);
         store.requireMarks(image.sources());
+        Sinks.warn(job, path, metadata);
         taker.startsAfter(Origin.tagOf(JobID.fromHexString(path.jobId())));
         if (policy.keep() == 0) {
             return original;
