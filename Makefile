@@ -308,17 +308,25 @@ bench-clients: node keelctl python-deps java-tools ## what detours and metrics c
 flink-demo: deps ## a Flink job on three nodes, a killed leader, a killed TaskManager, a rescale, the right answer
 	@scripts/flink-demo.sh
 
-.PHONY: kafka-tools kafka-test kafka-demo bench-kafka
+.PHONY: kafka-tools kafka-flink kafka-test kafka-demo bench-kafka
 tools: kafka-tools
 kafka-tools: python-deps
 	@build/kafka.sh
 	@build/kafka-python.sh
 
+# The job's connector fits Flink 2.2 alone, so it runs there whatever FLINK says.
+test-slow test-long kafka-test kafka-demo: kafka-flink
+kafka-test kafka-demo: flink-jar
+kafka-flink: java-tools
+	@FLINK_RELEASE=2.2 build/flink.sh
+	@echo "building flink/kafka/target/flights-kafka.jar"
+	@mvn --batch-mode --quiet -f flink/kafka/pom.xml package
+
 kafka-test: kafka-tools ## the Kafka consumers against a real broker
 	@$(runtests) -stages kafka
 
-kafka-demo: kafka-tools ## daily windows from Kafka, with killed workers, a killed broker, a split, the right answer
-	@$(GO) test ./tests/crashtest -run '^TestKafka$$/^flights$$' -count=1 -v
+kafka-demo: kafka-tools ## Go, Python and Flink jobs on Kafka, with killed workers and a split, the right answer
+	@$(GO) test ./tests/crashtest -run '^TestKafka$$/^(flights|flink)$$' -timeout 20m -count=1 -v
 
 bench-kafka: node keelctl kafka-tools ## the rate, start and memory of a Kafka consumer
 	@$(GO) build -o .bench/kafkabench ./bench/internal/kafkabench

@@ -108,12 +108,12 @@ func (f *flinkFeed) awaitCount(fed int, when string) {
 
 func (f *flinkFeed) judge() {
 	for _, folder := range f.outputs {
-		f.judgeOne(folder)
+		f.judgeOne(f.output(folder))
 	}
 }
 
 // judgeOne requires the counts 1 to n once each for an origin with n flights, and the right summary with the last.
-func (f *flinkFeed) judgeOne(folder string) {
+func (f *flinkFeed) judgeOne(output []string) {
 	type origin struct {
 		flights, distance int
 		destinations      map[string]int
@@ -131,7 +131,7 @@ func (f *flinkFeed) judgeOne(folder string) {
 		o.distance += distance
 		o.destinations[row[4]]++
 	}
-	output, lines := f.output(folder), map[string][]string{}
+	lines := map[string][]string{}
 	for _, line := range output {
 		fields := strings.Split(strings.TrimSpace(line), ",")
 		lines[fields[0]+","+fields[1]] = fields

@@ -101,8 +101,15 @@ func (f *flink) call(method, path string, answer any) error {
 	return json.NewDecoder(res.Body).Decode(answer)
 }
 
-// await is eventually with more patience: a JVM starts slowly on a busy machine.
+// await is poll, and logs when the wait ends.
 func (f *flink) await(what string, look func() error) {
+	f.t.Helper()
+	f.poll(what, look)
+	f.t.Logf("%s %s", time.Now().Format(time.TimeOnly), what)
+}
+
+// poll is eventually with more patience: a JVM starts slowly on a busy machine.
+func (f *flink) poll(what string, look func() error) {
 	f.t.Helper()
 	deadline := time.Now().Add(3 * time.Minute)
 	for err := look(); err != nil; err = look() {
@@ -111,7 +118,6 @@ func (f *flink) await(what string, look func() error) {
 		}
 		pause(f.t.Context(), 250*time.Millisecond)
 	}
-	f.t.Logf("%s %s", time.Now().Format(time.TimeOnly), what)
 }
 
 // submitFlights returns the job's path in the REST API.
@@ -131,7 +137,7 @@ func (f *flink) submitted(out string) string {
 
 func (f *flink) cancel(job string) {
 	noError(f.t, f.call(http.MethodPatch, job+"?mode=cancel", &struct{}{}))
-	f.await("the job is cancelled", func() error {
+	f.poll("the job is cancelled", func() error {
 		var answer struct{ Status string }
 		if err := f.call(http.MethodGet, job+"/status", &answer); err != nil || answer.Status == "CANCELED" {
 			return err

@@ -20,7 +20,7 @@ import (
 
 var buildKafkaExample = build("kafka", "examples/kafka")
 
-// TestKafka has all tests with a broker, which takes seconds to start. make kafka-demo runs flights.
+// TestKafka has all tests with a broker, which takes seconds to start. make kafka-demo runs flights and flink.
 func TestKafka(t *testing.T) {
 	noError(t, buildKafkaExample())
 	c := newNodes(t, "rocks")
@@ -32,6 +32,10 @@ func TestKafka(t *testing.T) {
 	t.Run("topics", func(t *testing.T) { checkKafkaTopics(t, c.client(), b) })
 	t.Run("python", func(t *testing.T) { checkKafkaInPython(t, c, b) })
 	t.Run("flights", func(t *testing.T) { checkKafkaFlights(t, c, b) })
+	t.Run("flink", func(t *testing.T) { checkKafkaInFlink(t, c, b) })
+	if *long {
+		t.Run("stuck sink", func(t *testing.T) { checkStuckKafkaSink(t, c, b) })
+	}
 }
 
 // kafkaJob is examples/kafka on a topic of its own.

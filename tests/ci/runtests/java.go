@@ -23,6 +23,8 @@ func runJava(ctx context.Context, r *runner) tally {
 
 func runSlowJava(ctx context.Context, r *runner) tally {
 	t := r.check(ctx, "java-slow", "checkstyle", maven("-Pconformance", "--fail-at-end", "checkstyle:check")...)
+	t.add(r.check(ctx, "java-slow", "checkstyle of flink/kafka", "mvn", "--batch-mode", "-f", "flink/kafka/pom.xml",
+		"checkstyle:check"))
 	t.add(r.check(ctx, "java-slow", "errorprone", maven("-Perrorprone", "-pl", "backend", "-am", "compile")...))
 	args := []string{"-Pconformance", "-Dgroups=slow", "package"}
 	if r.opts.plain() {

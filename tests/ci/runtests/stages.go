@@ -83,7 +83,7 @@ func stages() []stage {
 		{"chaos", "simulated clusters, and real ones under faults", 12 * time.Minute, slow, runChaos, nil},
 		{"java-slow", "the Java linters and the tests tagged slow", 30 * time.Minute, slow, runSlowJava, nil},
 		{"flink", "the shaded jar in real Flink processes", 20 * time.Minute, slow, runFlink, nil},
-		{"kafka", "the consumers with a real broker", 10 * time.Minute, slow, runKafka, nil},
+		{"kafka", "the consumers and a Flink job with a real broker", 15 * time.Minute, slow, runKafka, nil},
 		{"race", "the concurrent packages under the race detector", 20 * time.Minute, slow, runRace, prepareRace},
 		{"checks", "linters, generated code and the stage rules", 12 * time.Minute, slow, runChecks, prepareChecks},
 		{"flink-demo", "a Flink job with failures and a rescale", 10 * time.Minute, longOnly, runFlinkDemo, nil},
