@@ -20,8 +20,17 @@
         <maven.compiler.release>17</maven.compiler.release>
         <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
         <flink.version>2.2.0</flink.version>
+        <!-- The release in the name of the backend's jar, the jar's folder, and the sources that differ by release. -->
+        <flink.jar>2.2</flink.jar>
+        <flink.jar.folder>target</flink.jar.folder>
+        <flink.layer>flink-2</flink.layer>
+        <!-- Each release has its own, so that a build never finds the classes of another. -->
+        <flink.target>target</flink.target>
         <!-- Flink's SQL suites start their queries through this small module. That of 2.1 fits the planner of 2.2. -->
         <scala-bridge.version>2.1.0</scala-bridge.version>
+        <!-- It only writes snapshots for tests. That of 2.2 also runs on 2.1. -->
+        <forst.version>2.2.0</forst.version>
+        <mockito.version>5.15.2</mockito.version>
         <slf4j.version>1.7.36</slf4j.version>
     </properties>
 
@@ -65,6 +74,7 @@
     </dependencies>
 
     <build>
+        <directory>${project.basedir}/${flink.target}</directory>
         <plugins>
             <plugin>
                 <artifactId>maven-clean-plugin</artifactId>
@@ -113,6 +123,8 @@
                 <configuration>
                     <configLocation>${maven.multiModuleProjectDirectory}/../build/checkstyle.xml</configLocation>
                     <includeTestSourceDirectory>true</includeTestSourceDirectory>
+                    <sourceDirectories>${project.basedir}/src/main</sourceDirectories>
+                    <testSourceDirectories>${project.basedir}/src/test</testSourceDirectories>
                 </configuration>
                 <dependencies>
                     <dependency>
@@ -144,7 +156,42 @@
             </activation>
             <properties>
                 <flink.version>2.3.0</flink.version>
+                <forst.version>2.3.0</forst.version>
+                <flink.target>target/flink-2.3</flink.target>
+                <!-- It must not replace the jar that is shipped, which is compiled against 2.2. -->
+                <flink.jar.folder>${flink.target}</flink.jar.folder>
                 <scala-bridge.version>2.3.0</scala-bridge.version>
+            </properties>
+        </profile>
+        <profile>
+            <id>flink-2.1</id>
+            <activation>
+                <property>
+                    <name>env.FLINK_RELEASE</name>
+                    <value>2.1</value>
+                </property>
+            </activation>
+            <properties>
+                <flink.version>2.1.0</flink.version>
+                <flink.jar>2.1</flink.jar>
+                <flink.target>target/flink-2.1</flink.target>
+            </properties>
+        </profile>
+        <profile>
+            <id>flink-1.20</id>
+            <activation>
+                <property>
+                    <name>env.FLINK_RELEASE</name>
+                    <value>1.20</value>
+                </property>
+            </activation>
+            <properties>
+                <flink.version>1.20.0</flink.version>
+                <flink.jar>1.20</flink.jar>
+                <flink.layer>flink-1</flink.layer>
+                <flink.target>target/flink-1.20</flink.target>
+                <!-- Its suites use a class that Mockito 4 has removed. -->
+                <mockito.version>3.12.4</mockito.version>
             </properties>
         </profile>
     </profiles>

@@ -73,12 +73,6 @@
         </dependency>
         <dependency>
             <groupId>org.apache.flink</groupId>
-            <artifactId>flink-statebackend-forst</artifactId>
-            <version>${flink.version}</version>
-            <scope>test</scope>
-        </dependency>
-        <dependency>
-            <groupId>org.apache.flink</groupId>
             <artifactId>flink-statebackend-changelog</artifactId>
             <version>${flink.version}</version>
             <scope>test</scope>
@@ -98,7 +92,7 @@
         <dependency>
             <groupId>org.mockito</groupId>
             <artifactId>mockito-core</artifactId>
-            <version>5.15.2</version>
+            <version>${mockito.version}</version>
             <scope>test</scope>
         </dependency>
         <dependency>
@@ -118,8 +112,51 @@
                 <directory>licenses</directory>
                 <targetPath>META-INF/licenses</targetPath>
             </resource>
+            <resource>
+                <directory>src/main/release</directory>
+                <filtering>true</filtering>
+            </resource>
         </resources>
         <plugins>
+            <plugin>
+                <artifactId>maven-compiler-plugin</artifactId>
+                <executions>
+                    <execution>
+                        <id>default-compile</id>
+                        <configuration>
+                            <compileSourceRoots>
+                                <root>${project.basedir}/src/main/java</root>
+                                <root>${project.basedir}/src/main/${flink.layer}</root>
+                            </compileSourceRoots>
+                        </configuration>
+                    </execution>
+                    <execution>
+                        <!-- What Flink loads by name has to load on every Java that Flink runs on. -->
+                        <id>java-8</id>
+                        <goals>
+                            <goal>compile</goal>
+                        </goals>
+                        <configuration>
+                            <release>8</release>
+                            <compileSourceRoots>
+                                <root>${project.basedir}/src/main/java-8</root>
+                            </compileSourceRoots>
+                            <compilerArgs combine.children="append">
+                                <arg>-Xlint:-options</arg>
+                            </compilerArgs>
+                        </configuration>
+                    </execution>
+                    <execution>
+                        <id>default-testCompile</id>
+                        <configuration>
+                            <compileSourceRoots>
+                                <root>${project.basedir}/src/test/java</root>
+                                <root>${project.basedir}/src/test/${flink.layer}</root>
+                            </compileSourceRoots>
+                        </configuration>
+                    </execution>
+                </executions>
+            </plugin>
             <plugin>
                 <artifactId>maven-shade-plugin</artifactId>
                 <version>3.6.0</version>
@@ -130,7 +167,7 @@
                             <goal>shade</goal>
                         </goals>
                         <configuration>
-                            <outputFile>${project.build.directory}/keelstate-flink-2.2.jar</outputFile>
+                            <outputFile>${flink.jar.folder}/keelstate-flink-${flink.jar}.jar</outputFile>
                             <createDependencyReducedPom>false</createDependencyReducedPom>
                             <artifactSet>
                                 <excludes>
@@ -189,6 +226,41 @@
 
     <profiles>
         <profile>
+            <id>flink-2</id>
+            <activation>
+                <property>
+                    <name>env.FLINK_RELEASE</name>
+                    <value>!1.20</value>
+                </property>
+            </activation>
+            <dependencies>
+                <dependency>
+                    <groupId>org.apache.flink</groupId>
+                    <artifactId>flink-statebackend-forst</artifactId>
+                    <version>${forst.version}</version>
+                    <scope>test</scope>
+                </dependency>
+            </dependencies>
+        </profile>
+        <profile>
+            <id>flink-1.20</id>
+            <activation>
+                <property>
+                    <name>env.FLINK_RELEASE</name>
+                    <value>1.20</value>
+                </property>
+            </activation>
+            <dependencies>
+                <dependency>
+                    <!-- Flink 2 has these classes in flink-runtime. -->
+                    <groupId>org.apache.flink</groupId>
+                    <artifactId>flink-streaming-java</artifactId>
+                    <version>${flink.version}</version>
+                    <scope>provided</scope>
+                </dependency>
+            </dependencies>
+        </profile>
+        <profile>
             <!-- mvn -Perrorprone compile. The client and the Flink backend have the same profile. -->
             <id>errorprone</id>
             <properties>
@@ -199,7 +271,7 @@
             </properties>
             <build>
                 <!-- Classes from another build would count as checked. -->
-                <directory>${project.basedir}/target/errorprone</directory>
+                <directory>${project.basedir}/${flink.target}/errorprone</directory>
                 <plugins>
                     <plugin>
                         <artifactId>maven-compiler-plugin</artifactId>

@@ -1,8 +1,9 @@
 package io.keelstate.flink;
 
+import io.keelstate.flink.internal.BackendBase;
+import io.keelstate.flink.internal.JarCheck;
 import io.keelstate.flink.internal.KeyedStore;
 import io.keelstate.flink.internal.Settings;
-import io.keelstate.flink.internal.async.AsyncBackend;
 import io.keelstate.flink.internal.cluster.Homes;
 import io.keelstate.flink.internal.resume.Policy;
 import io.keelstate.flink.internal.resume.ResumingStorage;
@@ -14,8 +15,6 @@ import org.apache.flink.configuration.Configuration;
 import org.apache.flink.configuration.ReadableConfig;
 import org.apache.flink.core.execution.SavepointFormatType;
 import org.apache.flink.runtime.state.AbstractKeyedStateBackend;
-import org.apache.flink.runtime.state.AbstractManagedMemoryStateBackend;
-import org.apache.flink.runtime.state.AsyncKeyedStateBackend;
 import org.apache.flink.runtime.state.CheckpointStorage;
 import org.apache.flink.runtime.state.CheckpointStorageAccess;
 import org.apache.flink.runtime.state.CheckpointStorageLoader;
@@ -32,7 +31,7 @@ import org.apache.flink.util.DynamicCodeLoadingException;
  * <p>Flink prefers a backend that is a checkpoint storage to the configured one. This one passes everything on to that,
  * and so hears of the checkpoints that it keeps as resume points.
  */
-public final class KeelstateStateBackend extends AbstractManagedMemoryStateBackend
+public final class KeelstateStateBackend extends BackendBase
         implements ConfigurableStateBackend, CheckpointStorage {
     private static final long serialVersionUID = 1L;
 
@@ -46,6 +45,7 @@ public final class KeelstateStateBackend extends AbstractManagedMemoryStateBacke
 
     /** A backend that takes all settings from {@link #configure}. */
     public KeelstateStateBackend() {
+        JarCheck.run();
         options = new Configuration();
         flinkOptions = new Configuration();
         classLoader = null;
@@ -60,12 +60,12 @@ public final class KeelstateStateBackend extends AbstractManagedMemoryStateBacke
         }
         flinkOptions.addAll(options);
         this.classLoader = classLoader;
-        latencyTrackingConfigBuilder = original.latencyTrackingConfigBuilder.configure(config);
-        sizeTrackingConfigBuilder = original.sizeTrackingConfigBuilder.configure(config);
+        configureTracking(original, config);
     }
 
     @Override
     public KeelstateStateBackend configure(ReadableConfig config, ClassLoader classLoader) {
+        JarCheck.run(); // a backend that a job has set in its code arrives here without the factory
         KeelstateStateBackend configured = new KeelstateStateBackend(this, config, classLoader);
         Policy.of(configured.flinkOptions); // it refuses bad settings
         // The JobManager comes here too, and so learns where to release the job's marks.
@@ -102,28 +102,15 @@ public final class KeelstateStateBackend extends AbstractManagedMemoryStateBacke
 
     @Override
     public <K> AbstractKeyedStateBackend<K> createKeyedStateBackend(KeyedStateBackendParameters<K> parameters) throws IOException {
-        return open(parameters);
-    }
-
-    private <K> KeyedBackend<K> open(KeyedStateBackendParameters<K> parameters) throws IOException {
+        checkJob(parameters.getEnv(), flinkOptions);
         return new KeyedBackend<>(KeyedStore.open(Settings.of(options), parameters), parameters,
-                latencyTrackingConfigBuilder.setMetricGroup(parameters.getMetricGroup()).build(),
-                sizeTrackingConfigBuilder.setMetricGroup(parameters.getMetricGroup()).build());
-    }
-
-    @Override
-    public <K> AsyncKeyedStateBackend<K> createAsyncKeyedStateBackend(KeyedStateBackendParameters<K> parameters) throws IOException {
-        return new AsyncBackend<>(open(parameters), parameters);
+                tracking(parameters.getMetricGroup()));
     }
 
     @Override
     public OperatorStateBackend createOperatorStateBackend(OperatorStateBackendParameters parameters) throws Exception {
+        checkJob(parameters.getEnv(), flinkOptions);
         return new HashMapStateBackend().createOperatorStateBackend(parameters);
-    }
-
-    @Override
-    public boolean supportsAsyncKeyedStateBackend() {
-        return true;
     }
 
     @Override

@@ -2,7 +2,6 @@ package io.keelstate.flink;
 
 import java.io.IOException;
 import org.apache.flink.api.common.typeutils.TypeSerializer;
-import org.apache.flink.api.common.typeutils.TypeSerializerSchemaCompatibility;
 import org.apache.flink.api.common.typeutils.TypeSerializerSnapshot;
 import org.apache.flink.core.memory.DataInputView;
 import org.apache.flink.core.memory.DataOutputView;
@@ -99,7 +98,7 @@ record Account(int id, int balance) {
         }
     }
 
-    public static final class Snapshot implements TypeSerializerSnapshot<Account> {
+    public static final class Snapshot implements MigratingSnapshot<Account> {
         private int format;
 
         public Snapshot() {}
@@ -124,13 +123,6 @@ record Account(int id, int balance) {
         @Override
         public TypeSerializer<Account> restoreSerializer() {
             return new Serializer(format);
-        }
-
-        @Override
-        public TypeSerializerSchemaCompatibility<Account> resolveSchemaCompatibility(
-                TypeSerializerSnapshot<Account> old) {
-            return ((Snapshot) old).format == format ? TypeSerializerSchemaCompatibility.compatibleAsIs()
-                    : TypeSerializerSchemaCompatibility.compatibleAfterMigration();
         }
     }
 }

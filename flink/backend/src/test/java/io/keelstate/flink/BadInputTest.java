@@ -2,7 +2,6 @@ package io.keelstate.flink;
 
 import static io.keelstate.flink.Rig.checkpoint;
 import static io.keelstate.flink.Rig.state;
-import static org.assertj.core.api.Assertions.assertThatCode;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import io.keelstate.client.testing.LocalCluster;
@@ -76,16 +75,6 @@ class BadInputTest {
         String address = Ports.freeAddress();
         rig.config.set(KeelstateOptions.ENDPOINTS, List.of(address)).set(KeelstateOptions.TIMEOUT, Duration.ofMillis(300));
         assertThatThrownBy(rig::open).hasMessageContainingAll(address, KeelstateOptions.ENDPOINTS.key(), KeelstateOptions.TIMEOUT.key());
-    }
-
-    @Test
-    void onlyTestedReleasesOfFlinkAreAccepted() {
-        for (String version : List.of("1.20.1", "2.1.0", "2.20.0", "2.4-SNAPSHOT")) {
-            assertThatThrownBy(() -> KeelstateStateBackendFactory.checkFlinkVersion(version))
-                    .hasMessageContainingAll("for Flink 2.2 and 2.3", "this is Flink " + version, "state.backend.type");
-        }
-        assertThatCode(() -> List.of("2.2.0", "2.2.11", "2.2-SNAPSHOT", "2.3.0")
-                .forEach(KeelstateStateBackendFactory::checkFlinkVersion)).doesNotThrowAnyException();
     }
 
     @Test

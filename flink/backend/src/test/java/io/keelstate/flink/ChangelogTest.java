@@ -97,7 +97,8 @@ class ChangelogTest {
                 logging = Job.from(job.emit(10).checkpoint(), RecoveryClaimMode.CLAIM, logging);
             }
         }
-        try (Job job = new Job(logging.set(StateRecoveryOptions.RESTORE_MODE, RecoveryClaimMode.CLAIM), 2, pipeline)) {
+        logging.setString(StateRecoveryOptions.RESTORE_MODE.key(), "CLAIM");
+        try (Job job = new Job(logging, 2, pipeline)) {
             path = job.emit(20).checkpoint();
         }
         assertThat(handlesOf(path)).isNotEmpty().allMatch(ChangelogStateBackendHandle.class::isInstance);

@@ -11,7 +11,6 @@ import org.apache.flink.runtime.checkpoint.CheckpointProperties;
 import org.apache.flink.runtime.checkpoint.CheckpointRetentionPolicy;
 import org.apache.flink.runtime.checkpoint.Checkpoints;
 import org.apache.flink.runtime.checkpoint.FinishedOperatorSubtaskState;
-import org.apache.flink.runtime.checkpoint.FullyFinishedOperatorState;
 import org.apache.flink.runtime.checkpoint.OperatorState;
 import org.apache.flink.runtime.checkpoint.OperatorSubtaskState;
 import org.apache.flink.runtime.checkpoint.metadata.CheckpointMetadata;
@@ -64,10 +63,10 @@ final class Coordinator {
         CheckpointStorageLocation location = storage.initializeLocationForCheckpoint(id);
         var snapshot = backend.snapshot(id, 0, location, CheckpointOptions.forCheckpointWithDefaultLocation());
         snapshot.run();
-        OperatorState keyed = new OperatorState("count", "uid", OPERATOR, 2, 6);
+        OperatorState keyed = Release.operator(OPERATOR, 2, 6);
         keyed.putState(0, more.setManagedKeyedState(snapshot.get().getJobManagerOwnedSnapshot()).build());
         keyed.putState(1, FinishedOperatorSubtaskState.INSTANCE);
-        OperatorState finished = new FullyFinishedOperatorState("source", null, new OperatorID(2, 2), 1, 6);
+        OperatorState finished = Release.finished(new OperatorID(2, 2), 1, 6);
         try (CheckpointMetadataOutputStream out = location.createMetadataOutputStream()) {
             Checkpoints.storeCheckpointMetadata(new CheckpointMetadata(id, List.of(keyed, finished), List.of(),
                     CheckpointProperties.forCheckpoint(CheckpointRetentionPolicy.NEVER_RETAIN_AFTER_TERMINATION)), out);
@@ -98,7 +97,7 @@ final class Coordinator {
             List<OperatorState> operators = List.copyOf(
                     Checkpoints.loadCheckpointMetadata(in, getClass().getClassLoader(), path).getOperatorStates());
             assertThat(operators).map(OperatorState::isFullyFinished).containsExactly(false, true);
-            assertThat(operators.get(0).getOperatorUid()).contains("uid");
+            Release.assertIsOperator(operators.get(0), OPERATOR);
             assertThat(operators.get(0).getState(1).isFinished()).isTrue();
             return operators.get(0).getState(0);
         }

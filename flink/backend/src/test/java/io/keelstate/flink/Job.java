@@ -13,8 +13,9 @@ import java.util.function.Function;
 import org.apache.flink.api.common.JobID;
 import org.apache.flink.api.common.typeinfo.Types;
 import org.apache.flink.configuration.CheckpointingOptions;
+import org.apache.flink.configuration.ConfigOption;
+import org.apache.flink.configuration.ConfigOptions;
 import org.apache.flink.configuration.Configuration;
-import org.apache.flink.configuration.ExecutionOptions;
 import org.apache.flink.configuration.ExternalizedCheckpointRetention;
 import org.apache.flink.configuration.HeartbeatManagerOptions;
 import org.apache.flink.configuration.JobManagerOptions;
@@ -36,6 +37,8 @@ import org.apache.flink.util.function.ThrowingRunnable;
 
 /** A job on a MiniCluster. Only its configuration names the backend, and only the test triggers its checkpoints. */
 final class Job implements AutoCloseable {
+    private static final ConfigOption<Long> BATCH_TIMEOUT =
+            ConfigOptions.key("execution.async-state.active-buffer-timeout").longType().noDefaultValue();
     private static MiniCluster shared;
 
     final Feed feed = new Feed();
@@ -87,7 +90,7 @@ final class Job implements AutoCloseable {
                 .set(CheckpointingOptions.CHECKPOINTING_INTERVAL, Duration.ofDays(10_000))
                 // Flink 2.3 takes a job's first checkpoint after this pause, whatever the interval.
                 .set(CheckpointingOptions.MIN_PAUSE_BETWEEN_CHECKPOINTS, Duration.ofDays(300))
-                .set(ExecutionOptions.ASYNC_STATE_ACTIVE_BUFFER_TIMEOUT, 5L) // the default holds a small batch back for a second
+                .set(BATCH_TIMEOUT, 5L) // the default holds a small batch back for a second
                 .set(RestartStrategyOptions.RESTART_STRATEGY, "fixed-delay").set(RestartStrategyOptions.RESTART_STRATEGY_FIXED_DELAY_ATTEMPTS, 3)
                 .set(RestartStrategyOptions.RESTART_STRATEGY_FIXED_DELAY_DELAY, Duration.ZERO);
     }
@@ -97,7 +100,9 @@ final class Job implements AutoCloseable {
     }
 
     static Configuration from(String path, RecoveryClaimMode claim, Configuration config) {
-        return config.clone().set(StateRecoveryOptions.SAVEPOINT_PATH, path).set(StateRecoveryOptions.RESTORE_MODE, claim);
+        Configuration restoring = config.clone().set(StateRecoveryOptions.SAVEPOINT_PATH, path);
+        restoring.setString(StateRecoveryOptions.RESTORE_MODE.key(), claim.name()); // its type differs by release
+        return restoring;
     }
 
     JobID id() {

@@ -76,7 +76,7 @@ class JobRecoveryTest {
         try (LocalCluster cluster = LocalCluster.start(1, 1)) {
             for (CacheMode mode : List.of(CacheMode.WARM, CacheMode.COLD, CacheMode.TINY, CacheMode.DISK)) {
                 Configuration config = Job.config(cluster, mode, dir).set(CheckpointingOptions.ENABLE_UNALIGNED, mode == CacheMode.WARM);
-                try (Job job = new Job(config, 2, AsyncCounting.PIPELINE)) {
+                try (Job job = new Job(config, 2, Release.COUNTING)) {
                     job.emit(40).checkpoint();
                     job.failTask(); // empties the cache
                     int barriers = job.feed.barriers.get();
@@ -95,40 +95,25 @@ class JobRecoveryTest {
     }
 
     @Test
-    void jobChangesBetweenTheTwoApis() throws Exception {
-        Configuration config = Job.retaining(config(CacheMode.COLD));
-        long limit = 0;
-        for (Job.Pipeline pipeline : List.of(Counting.PIPELINE, AsyncCounting.PIPELINE, Counting.PIPELINE)) {
-            try (Job job = new Job(config, 2, pipeline)) {
-                limit += 500; // the maps end with several pages
-                config = Job.from(job.emit(limit).checkpoint(), RecoveryClaimMode.CLAIM, config);
-            }
-        }
-        try (Job job = new Job(config, 3, AsyncCounting.PIPELINE)) {
-            Counting.finish(job, limit + 20);
-        }
-    }
-
-    @Test
     void savepointsMoveAJobBetweenBackends() throws Exception {
         record Leg(String backend, Job.Pipeline pipeline, SavepointFormatType format) {}
         Configuration config = config(CacheMode.WARM);
         long limit = 0;
         for (Leg leg : List.of(new Leg("rocksdb", Counting.PIPELINE, SavepointFormatType.CANONICAL),
-                new Leg("keelstate", AsyncCounting.PIPELINE, SavepointFormatType.NATIVE),
-                new Leg("rocksdb", AsyncCounting.PIPELINE, SavepointFormatType.NATIVE),
+                new Leg("keelstate", Release.COUNTING, SavepointFormatType.NATIVE),
+                new Leg("rocksdb", Release.COUNTING, SavepointFormatType.NATIVE),
                 new Leg("keelstate", Counting.PIPELINE, SavepointFormatType.CANONICAL),
                 new Leg("hashmap", Counting.PIPELINE, SavepointFormatType.CANONICAL),
-                new Leg("keelstate", AsyncCounting.PIPELINE, SavepointFormatType.NATIVE),
-                new Leg("hashmap", AsyncCounting.PIPELINE, SavepointFormatType.NATIVE),
-                new Leg("keelstate", AsyncCounting.PIPELINE, SavepointFormatType.NATIVE))) {
+                new Leg("keelstate", Release.COUNTING, SavepointFormatType.NATIVE),
+                new Leg("hashmap", Release.COUNTING, SavepointFormatType.NATIVE),
+                new Leg("keelstate", Release.COUNTING, SavepointFormatType.NATIVE))) {
             try (Job job = new Job(config.set(StateBackendOptions.STATE_BACKEND, leg.backend), 1 + (int) limit / 30 % 3, leg.pipeline)) {
                 limit += 30;
                 config = Job.from(job.emit(limit).stopWithSavepoint(dir, leg.format), RecoveryClaimMode.NO_CLAIM, config);
             }
         }
         new Stored(config).awaitNothing();
-        try (Job job = new Job(config.set(StateBackendOptions.STATE_BACKEND, "rocksdb"), 2, AsyncCounting.PIPELINE)) {
+        try (Job job = new Job(config.set(StateBackendOptions.STATE_BACKEND, "rocksdb"), 2, Release.COUNTING)) {
             Counting.finish(job, limit + 30);
         }
     }

@@ -66,9 +66,12 @@ class JobWindowsTest {
 
     private static DataStream<String> windows(DataStream<Long> in) {
         return ones(in).window(SLIDING).reduce(JobWindowsTest::addToFirst, new Describe<>("sliding")).union(
-                ones(in).enableAsyncState().window(SLIDING).reduce(JobWindowsTest::addToFirst, new Describe<>("sliding V2")),
-                ones(in).enableAsyncState().window(SLIDING).apply(new Describe<>("listed V2")),
-                ones(in).enableAsyncState().window(SLIDING).evictor(CountEvictor.of(2)).apply(new Describe<>("evicted V2")),
+                Release.newestApi(ones(in)).window(SLIDING)
+                        .reduce(JobWindowsTest::addToFirst, new Describe<>("sliding V2")),
+                Release.newestApi(ones(in)).window(SLIDING)
+                        .apply(new Describe<>("listed V2")),
+                Release.newestApi(ones(in)).window(SLIDING)
+                        .evictor(CountEvictor.of(2)).apply(new Describe<>("evicted V2")),
                 ones(in).window(SESSIONS).reduce(JobWindowsTest::addToFirst, new Describe<>("reduced")),
                 in.keyBy(n -> n % 2, Types.LONG).window(SESSIONS).aggregate(new AllKinds.Sum(), new Describe<>("aggregated")),
                 in.keyBy(n -> n % 2, Types.LONG).window(SESSIONS).process(new Sorted()));

@@ -7,29 +7,24 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import java.util.List;
 import java.util.UUID;
+import java.util.stream.Stream;
 import org.apache.flink.api.common.state.ValueStateDescriptor;
-import org.apache.flink.api.common.state.v2.StateDescriptor;
 import org.apache.flink.api.common.typeinfo.Types;
-import org.apache.flink.api.common.typeutils.base.IntSerializer;
 import org.apache.flink.api.common.typeutils.base.StringSerializer;
 import org.apache.flink.configuration.CheckpointingOptions;
 import org.apache.flink.core.execution.SavepointFormatType;
-import org.apache.flink.core.memory.DataOutputSerializer;
 import org.apache.flink.runtime.checkpoint.CheckpointType;
 import org.apache.flink.runtime.checkpoint.SavepointType;
 import org.apache.flink.runtime.state.IncrementalKeyedStateHandle.HandleAndLocalPath;
 import org.apache.flink.runtime.state.IncrementalRemoteKeyedStateHandle;
 import org.apache.flink.runtime.state.KeyGroupRange;
-import org.apache.flink.runtime.state.KeyedBackendSerializationProxy;
 import org.apache.flink.runtime.state.KeyedStateHandle;
-import org.apache.flink.runtime.state.VoidNamespaceSerializer;
 import org.apache.flink.runtime.state.memory.ByteStreamStateHandle;
-import org.apache.flink.runtime.state.v2.RegisteredKeyValueStateBackendMetaInfo;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
-import org.junit.jupiter.params.provider.CsvSource;
+import org.junit.jupiter.params.provider.MethodSource;
 import org.junit.jupiter.params.provider.ValueSource;
 
 /** Checkpoints and native savepoints of other backends. */
@@ -51,14 +46,20 @@ class NativeSnapshotTest {
         return checkpoint(backend);
     }
 
-    private static KeyedStateHandle describedBy(byte[] meta) {
+    static KeyedStateHandle describedBy(byte[] meta) {
         return new IncrementalRemoteKeyedStateHandle(UUID.randomUUID(), KeyGroupRange.of(0, 5), 1, List.of(), List.of(),
                 new ByteStreamStateHandle("meta", meta));
     }
 
+    static Stream<Object[]> snapshots() {
+        return Stream.of("hashmap,false,false,6,2,3", "hashmap,false,true,300,3,1", "rocksdb,false,false,6,3,2",
+                "rocksdb,true,false,300,2,3", "rocksdb,true,true,128,1,1", "forst,true,false,6,2,3",
+                "forst,true,true,300,3,2").<Object[]>map(row -> row.split(","))
+                .filter(row -> Release.BACKENDS.contains(row[0]));
+    }
+
     @ParameterizedTest
-    @CsvSource({"hashmap,false,false,6,2,3", "hashmap,false,true,300,3,1", "rocksdb,false,false,6,3,2", "rocksdb,true,false,300,2,3",
-        "rocksdb,true,true,128,1,1", "forst,true,false,6,2,3", "forst,true,true,300,3,2"})
+    @MethodSource("snapshots")
     void restoresAtAnyParallelism(String from, boolean incremental, boolean savepoint, int maxParallelism, int before, int after) throws Exception {
         rig.maxParallelism = maxParallelism;
         rig.using(from).config.set(CheckpointingOptions.INCREMENTAL_CHECKPOINTS, incremental);
@@ -90,16 +91,8 @@ class NativeSnapshotTest {
         IncrementalRemoteKeyedStateHandle whole = (IncrementalRemoteKeyedStateHandle) writtenBy("rocksdb");
         List<HandleAndLocalPath> rest = whole.getPrivateState().stream().filter(file -> !file.getLocalPath().endsWith(".sst")).toList();
         assertThatThrownBy(() -> rig.open(new IncrementalRemoteKeyedStateHandle(UUID.randomUUID(), whole.getKeyGroupRange(), 1, List.of(), rest,
-                whole.getMetaDataStateHandle()))).hasMessageContainingAll("rocksdb", ".sst", "files are complete");
-    }
-
-    @Test
-    void stateOfForStIsRefused() throws Exception {
-        DataOutputSerializer meta = new DataOutputSerializer(64);
-        new KeyedBackendSerializationProxy<>(IntSerializer.INSTANCE, List.of(new RegisteredKeyValueStateBackendMetaInfo<>("value",
-                StateDescriptor.Type.VALUE, VoidNamespaceSerializer.INSTANCE, IntSerializer.INSTANCE).snapshot()), false).write(meta);
-        assertThatThrownBy(() -> rig.open(describedBy(meta.getCopyOfBuffer())))
-                .hasMessageContainingAll("State V2 on ForSt", "state.backend.type", "Keep the job on ForSt");
+                whole.getMetaDataStateHandle()))).hasMessageContainingAll("rocksdb", "files are complete")
+                .hasMessageFindingMatch("\\d\\.(sst|ldb)"); // the RocksDB of Flink 1.20 names the last that it has tried
     }
 
     @Test

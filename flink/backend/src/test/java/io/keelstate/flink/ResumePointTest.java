@@ -40,7 +40,6 @@ import org.apache.flink.runtime.state.CheckpointStorageLocationReference;
 import org.apache.flink.runtime.state.InputChannelStateHandle;
 import org.apache.flink.runtime.state.KeyGroupRangeOffsets;
 import org.apache.flink.runtime.state.KeyGroupsStateHandle;
-import org.apache.flink.runtime.state.MergedInputChannelStateHandle;
 import org.apache.flink.runtime.state.OperatorStreamStateHandle;
 import org.apache.flink.runtime.state.ResultSubpartitionStateHandle;
 import org.apache.flink.runtime.state.StateBackend;
@@ -255,8 +254,8 @@ class ResumePointTest {
         Supplier<OperatorSubtaskState.Builder> raw = () -> OperatorSubtaskState.builder()
                 .setRawOperatorState(new OperatorStreamStateHandle(Map.of(), stream))
                 .setRawKeyedState(new KeyGroupsStateHandle(new KeyGroupRangeOffsets(0, 5), stream))
-                .setInputChannelState(StateObjectCollection.singleton(MergedInputChannelStateHandle.fromChannelHandles(
-                        List.of(new InputChannelStateHandle(new InputChannelInfo(0, 0), stream, List.of(3L))))))
+                .setInputChannelState(StateObjectCollection.singleton(Release.asReported(
+                        new InputChannelStateHandle(new InputChannelInfo(0, 0), stream, List.of(3L)))))
                 .setResultSubpartitionState(StateObjectCollection.singleton(
                         new ResultSubpartitionStateHandle(new ResultSubpartitionInfo(0, 0), stream, List.of(4L))));
         var backend = holding(1);
@@ -269,8 +268,9 @@ class ResumePointTest {
         OperatorSubtaskState state = new Coordinator(rig).resolve(points.newest(rig.job));
         assertThat(List.of(state.getRawOperatorState().iterator().next().getDelegateStateHandle(),
                 ((KeyGroupsStateHandle) state.getRawKeyedState().iterator().next()).getDelegateStateHandle(),
-                ((MergedInputChannelStateHandle) state.getInputChannelState().iterator().next()).getDelegate(),
-                ((ResultSubpartitionStateHandle) state.getResultSubpartitionState().iterator().next()).getDelegate()))
+                Release.inputOf(state).getDelegate(),
+                ResultSubpartitionStateHandle.class.cast(state.getResultSubpartitionState().iterator().next())
+                        .getDelegate()))
                 .allMatch(copy -> Arrays.equals(copy.asBytesIfInMemory().orElseThrow(), bytes));
     }
 

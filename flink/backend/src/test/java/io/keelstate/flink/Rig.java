@@ -152,7 +152,7 @@ final class Rig implements AutoCloseable {
     /** The asynchronous part. The handle passes through the format of _metadata. */
     static KeyedStateHandle finish(RunnableFuture<SnapshotResult<KeyedStateHandle>> snapshot) throws Exception {
         snapshot.run();
-        OperatorState operator = new OperatorState(null, null, new OperatorID(), 1, 1);
+        OperatorState operator = Release.operator(new OperatorID(), 1, 1);
         operator.putState(0, OperatorSubtaskState.builder().setManagedKeyedState(snapshot.get().getJobManagerOwnedSnapshot()).build());
         ByteArrayOutputStream out = new ByteArrayOutputStream();
         Checkpoints.storeCheckpointMetadata(new CheckpointMetadata(1, List.of(operator), List.of()), out);

@@ -27,6 +27,7 @@ import org.apache.flink.formats.avro.typeutils.AvroSerializer;
 import org.apache.flink.runtime.checkpoint.SavepointType;
 import org.apache.flink.runtime.state.AbstractKeyedStateBackend;
 import org.apache.flink.runtime.state.KeyedStateHandle;
+import org.apache.flink.runtime.util.EnvironmentInformation;
 import org.apache.flink.util.function.FunctionWithException;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeAll;
@@ -142,7 +143,7 @@ class SerializerChangeTest {
     }
 
     static Stream<Arguments> waysIn() {
-        return Stream.of("keelstate", "rocksdb", "hashmap", "forst").flatMap(from -> Stream.of(Snapshot.values())
+        return Release.BACKENDS.stream().flatMap(from -> Stream.of(Snapshot.values())
                 .filter(snapshot -> !from.equals("forst") || snapshot != Snapshot.CANONICAL) // ForSt takes none
                 .flatMap(snapshot -> Stream.of(Change.values()).map(change -> Arguments.of(from, snapshot, change))));
     }
@@ -152,6 +153,9 @@ class SerializerChangeTest {
     void valuesSurviveTheWayInAndARunThatLeavesThemAlone(String from, Snapshot snapshot, Change change)
             throws Exception {
         withNull = !from.equals("hashmap") || snapshot != Snapshot.CANONICAL; // that backend cannot write one there
+        if (EnvironmentInformation.getVersion().matches("1\\.20\\.0|2\\.1\\.0") && from.equals("rocksdb")) {
+            withNull = change == Change.POJO || change == Change.KRYO; // it passes the null to the serializer
+        }
         List<KeyedStateHandle> source = written(from, snapshot, deploy(change, false));
         Version newer = deploy(change, true);
         check("keelstate", source, newer);

@@ -1,7 +1,9 @@
 package io.keelstate.flink.reader;
 
+import com.google.common.hash.Hashing;
 import io.keelstate.client.KeelException;
 import io.keelstate.flink.KeelstateOptions;
+import io.keelstate.flink.internal.JarCheck;
 import io.keelstate.flink.internal.Settings;
 import io.keelstate.flink.internal.cache.StoreException;
 import io.keelstate.flink.internal.cluster.Application;
@@ -9,13 +11,12 @@ import io.keelstate.flink.internal.cluster.Connection;
 import io.keelstate.flink.internal.cluster.Notice;
 import io.keelstate.flink.internal.cluster.Notices;
 import java.io.IOException;
+import java.nio.charset.StandardCharsets;
 import java.util.Comparator;
 import java.util.List;
 import java.util.NoSuchElementException;
 import java.util.concurrent.CompletableFuture;
 import org.apache.flink.configuration.ReadableConfig;
-import org.apache.flink.streaming.api.graph.StreamGraphHasherV2;
-import org.apache.flink.util.StringUtils;
 
 /**
  * Finds the running jobs of an application, and their last completed checkpoints. It talks only to Keelstate, where it needs the
@@ -34,6 +35,7 @@ public final class StateReader implements AutoCloseable {
      * @param classLoader has the classes of the job's keys and values
      */
     public StateReader(ReadableConfig config, ClassLoader classLoader) {
+        JarCheck.run();
         settings = Settings.of(Settings.optionsOf(config));
         this.classLoader = classLoader;
         connection = Connection.to(settings.target(), settings.keyspace());
@@ -56,7 +58,8 @@ public final class StateReader implements AutoCloseable {
      * @throws NoSuchElementException if no such operator runs, or it has no completed checkpoint yet
      */
     public CheckpointedState lastCheckpoint(String job, String uid) throws IOException {
-        String id = StringUtils.byteToHexString(StreamGraphHasherV2.generateUserSpecifiedHash(uid));
+        // Flink 1.20 keeps its own function for this private.
+        String id = Hashing.murmur3_128().hashString(uid, StandardCharsets.UTF_8).toString();
         List<Notices.Board> boards = boards(id);
         List<Operator> matches = boards.stream().flatMap(board -> board.notices().stream()).map(StateReader::operatorOf)
                 .filter(operator -> operator.id.equals(id) && (operator.jobName.equals(job) || operator.jobId.equals(job))).distinct().toList();

@@ -40,6 +40,7 @@ import org.apache.flink.runtime.state.memory.MemCheckpointStreamFactory;
 import org.apache.flink.runtime.state.ttl.TtlTimeProvider;
 import org.apache.flink.runtime.testutils.CommonTestUtils;
 import org.apache.flink.runtime.util.OperatorSubtaskDescriptionText;
+import org.apache.flink.streaming.api.environment.StreamExecutionEnvironment;
 import org.apache.flink.streaming.api.graph.StreamGraphHasherV2;
 import org.apache.flink.streaming.api.windowing.windows.TimeWindow;
 import org.junit.jupiter.api.AfterEach;
@@ -70,13 +71,21 @@ class StateReaderTest {
         env.close();
     }
 
+    /** The id that Flink gives an operator with the uid. */
+    private static OperatorID operatorId() {
+        StreamExecutionEnvironment job = new StreamExecutionEnvironment();
+        int node = job.fromSequence(0, 1).map(n -> n).uid(UID).getId();
+        return new OperatorID(
+                new StreamGraphHasherV2().traverseStreamGraphAndGenerateHashes(job.getStreamGraph()).get(node));
+    }
+
     /** The subtasks of one operator. */
     private final class Job {
         private final List<AbstractKeyedStateBackend<String>> subtasks = new ArrayList<>();
 
         Job(JobID id, int parallelism, List<KeyedStateHandle> from) throws Exception {
             for (int i = 0; i < parallelism; i++) {
-                String operator = new OperatorSubtaskDescriptionText(new OperatorID(StreamGraphHasherV2.generateUserSpecifiedHash(UID)),
+                String operator = new OperatorSubtaskDescriptionText(operatorId(),
                         "KeyedProcessOperator", i, parallelism).toString();
                 subtasks.add(new KeelstateStateBackend().configure(config, null).createKeyedStateBackend(new KeyedStateBackendParametersImpl<>(
                         env, id, operator, StringSerializer.INSTANCE, GROUPS,

@@ -1,10 +1,12 @@
 package io.keelstate.flink.internal.cluster;
 
+import io.keelstate.flink.KeelstateOptions;
 import java.io.IOException;
 import java.net.URI;
 import java.util.Base64;
 import java.util.List;
 import java.util.Optional;
+import org.apache.flink.configuration.Configuration;
 import org.apache.flink.core.fs.BlockLocation;
 import org.apache.flink.core.fs.FSDataInputStream;
 import org.apache.flink.core.fs.FSDataOutputStream;
@@ -20,7 +22,7 @@ import org.apache.flink.runtime.state.filesystem.FileStateHandle;
  * Shows marks to Flink as files. A checkpoint lists one, and Flink deletes it exactly when it discards the checkpoint. Its
  * notifications to the tasks cannot serve for that: they get lost, and announce an abort also for a checkpoint that was kept.
  */
-public final class MarkFileSystem extends FileSystem {
+public final class MarkFileSystem extends FileSystemBase {
     public static final String SCHEME = "keel";
     public static final URI ROOT = URI.create(SCHEME + ":/");
 
@@ -59,6 +61,17 @@ public final class MarkFileSystem extends FileSystem {
             throw new IOException(path + " is a damaged name of a Keelstate mark.", e);
         }
         throw new IOException(path + " is no name of a Keelstate mark that this version knows.");
+    }
+
+    /** With this type, the JVM verifies the factory without loading a class that needs Java 17. */
+    static FileSystem instance() {
+        return new MarkFileSystem();
+    }
+
+    static void configure(Configuration config) {
+        if (config.contains(KeelstateOptions.ENDPOINTS)) {
+            Homes.remember(Target.of(config), config.get(KeelstateOptions.KEYSPACE));
+        }
     }
 
     @Override

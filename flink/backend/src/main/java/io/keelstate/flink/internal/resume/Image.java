@@ -19,16 +19,10 @@ import org.apache.flink.configuration.MemorySize;
 import org.apache.flink.runtime.checkpoint.OperatorSubtaskState;
 import org.apache.flink.runtime.checkpoint.metadata.CheckpointMetadata;
 import org.apache.flink.runtime.state.IncrementalRemoteKeyedStateHandle;
-import org.apache.flink.runtime.state.InputChannelStateHandle;
-import org.apache.flink.runtime.state.InputStateHandle;
 import org.apache.flink.runtime.state.KeyGroupsStateHandle;
 import org.apache.flink.runtime.state.KeyedStateHandle;
-import org.apache.flink.runtime.state.MergedInputChannelStateHandle;
-import org.apache.flink.runtime.state.MergedResultSubpartitionStateHandle;
 import org.apache.flink.runtime.state.OperatorStateHandle;
 import org.apache.flink.runtime.state.OperatorStreamStateHandle;
-import org.apache.flink.runtime.state.OutputStateHandle;
-import org.apache.flink.runtime.state.ResultSubpartitionStateHandle;
 import org.apache.flink.runtime.state.StateObject;
 import org.apache.flink.runtime.state.StreamStateHandle;
 import org.apache.flink.runtime.state.filemerging.EmptyFileMergingOperatorStreamStateHandle;
@@ -102,8 +96,9 @@ final class Image {
                 .setRawOperatorState(Metadata.map(old.getRawOperatorState(), this::operator))
                 .setManagedKeyedState(Metadata.map(old.getManagedKeyedState(), this::keyed))
                 .setRawKeyedState(Metadata.map(old.getRawKeyedState(), this::rawKeyed))
-                .setInputChannelState(Metadata.map(old.getInputChannelState(), this::input))
-                .setResultSubpartitionState(Metadata.map(old.getResultSubpartitionState(), this::output))
+                .setInputChannelState(Metadata.map(old.getInputChannelState(), h -> Handles.input(h, this)))
+                .setResultSubpartitionState(Metadata.map(old.getResultSubpartitionState(),
+                        h -> Handles.output(h, this)))
                 .build();
     }
 
@@ -141,30 +136,8 @@ final class Image {
         throw unknown(old);
     }
 
-    private InputStateHandle input(InputStateHandle old) throws IOException {
-        if (old instanceof MergedInputChannelStateHandle h) {
-            return new MergedInputChannelStateHandle(h.getSubtaskIndex(), inline(h.getDelegate()), h.getStateSize(),
-                    h.getSerializedChannelOffsets());
-        } else if (old instanceof InputChannelStateHandle h) {
-            return new InputChannelStateHandle(h.getSubtaskIndex(), h.getInfo(), inline(h.getDelegate()),
-                    h.getOffsets(), h.getStateSize());
-        }
-        throw unknown(old);
-    }
-
-    private OutputStateHandle output(OutputStateHandle old) throws IOException {
-        if (old instanceof MergedResultSubpartitionStateHandle h) {
-            return new MergedResultSubpartitionStateHandle(h.getSubtaskIndex(), inline(h.getDelegate()),
-                    h.getStateSize(), h.getSerializedChannelOffsets());
-        } else if (old instanceof ResultSubpartitionStateHandle h) {
-            return new ResultSubpartitionStateHandle(h.getSubtaskIndex(), h.getInfo(), inline(h.getDelegate()),
-                    h.getOffsets(), h.getStateSize());
-        }
-        throw unknown(old);
-    }
-
     /** Flink compares such handles by name. It writes one again for each use, so each use counts. */
-    private ByteStreamStateHandle inline(StreamStateHandle file) throws IOException {
+    ByteStreamStateHandle inline(StreamStateHandle file) throws IOException {
         if (files.containsKey(file)) {
             count(file);
         } else {
@@ -197,7 +170,7 @@ final class Image {
         }
     }
 
-    private static UnfitException unknown(Object handle) {
+    static UnfitException unknown(Object handle) {
         return new UnfitException("The checkpoint has state that this jar cannot copy (" + handle.getClass().getName()
                 + "). Keep savepoints of this job.");
     }

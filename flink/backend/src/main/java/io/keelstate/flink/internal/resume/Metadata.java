@@ -69,9 +69,7 @@ final class Metadata {
                 operators.add(old);
                 continue;
             }
-            OperatorState next = new OperatorState(old.getOperatorName().orElse(null),
-                    old.getOperatorUid().orElse(null), old.getOperatorID(), old.getParallelism(),
-                    old.getMaxParallelism());
+            OperatorState next = Handles.emptyCopy(old);
             next.setCoordinatorState(old.getCoordinatorState());
             for (Map.Entry<Integer, OperatorSubtaskState> subtask : old.getSubtaskStates().entrySet()) {
                 OperatorSubtaskState state = subtask.getValue();

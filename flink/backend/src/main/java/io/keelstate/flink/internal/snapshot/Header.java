@@ -59,7 +59,7 @@ record Header<K>(boolean compressed, TypeSerializerSnapshot<K> keys, List<Schema
                     + "\" cannot be restored: " + e.getMessage() + ". Give the job their classes, or restore a "
                     + "canonical savepoint of a job that has migrated the state.", e);
         }
-        if (meta.getBackendStateType() == StateMetaInfoSnapshot.BackendStateType.KEY_VALUE_V2) {
+        if (meta.getBackendStateType().name().equals("KEY_VALUE_V2")) { // Flink 1.20 lacks the constant
             throw new IOException("State \"" + meta.getName() + "\" is of State V2 on ForSt, which state.backend.type: "
                     + "keelstate cannot read. No kind of savepoint works, because Flink takes no canonical one of it. "
                     + "Keep the job on ForSt, or run it on Keelstate from the start of its input.");

@@ -18,10 +18,8 @@ import javax.annotation.Nullable;
 import org.apache.flink.api.common.typeutils.TypeSerializer;
 import org.apache.flink.api.common.typeutils.base.VoidSerializer;
 import org.apache.flink.core.memory.DataInputDeserializer;
-import org.apache.flink.core.memory.DataOutputSerializer;
 import org.apache.flink.runtime.state.StateSnapshotTransformer;
 import org.apache.flink.runtime.state.StateSnapshotTransformer.StateSnapshotTransformFactory;
-import org.apache.flink.runtime.state.ttl.TtlAwareSerializer;
 import org.apache.flink.runtime.state.ttl.TtlTimeProvider;
 
 /** Changes or drops the elements in rows: a value, each element of a list, or a map entry's value. One thread uses it. */
@@ -29,7 +27,7 @@ public final class RowRewriter {
     private static final int PAGE_ROWS = 512;
 
     /** Returns null to drop the element. */
-    private interface Change {
+    interface Change {
         @Nullable
         byte[] apply(byte[] element) throws IOException;
     }
@@ -45,21 +43,8 @@ public final class RowRewriter {
         this.change = change;
     }
 
-    /** It also adds or removes the timestamps of a TTL that was switched on or off. */
     static RowRewriter migrating(Kind kind, TypeSerializer<?> from, TypeSerializer<?> to, TtlTimeProvider clock) {
-        TtlAwareSerializer<Object, ?> reader = ttlAware(kind.elementsOf(from));
-        TtlAwareSerializer<Object, ?> writer = ttlAware(kind.elementsOf(to));
-        DataOutputSerializer out = new DataOutputSerializer(128);
-        return new RowRewriter(kind, from, element -> {
-            out.clear();
-            writer.migrateValueFromPriorSerializer(reader, () -> reader.deserialize(new DataInputDeserializer(element)), out, clock);
-            return out.getCopyOfBuffer();
-        });
-    }
-
-    @SuppressWarnings("unchecked")
-    private static TtlAwareSerializer<Object, ?> ttlAware(TypeSerializer<Object> serializer) {
-        return (TtlAwareSerializer<Object, ?>) TtlAwareSerializer.wrapTtlAwareSerializer(serializer);
+        return new RowRewriter(kind, from, Migration.of(kind.elementsOf(from), kind.elementsOf(to), clock));
     }
 
     /** An element of a state with a TTL starts with the time of its last access. */

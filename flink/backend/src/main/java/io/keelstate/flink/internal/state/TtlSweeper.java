@@ -42,7 +42,8 @@ public final class TtlSweeper {
         this.thread = thread;
         table = state.table();
         long ttlMs = ttl.getTimeToLive().toMillis();
-        rewriter = RowRewriter.expiring(table.kind(), state.values().duplicate(), time -> TtlUtils.expired(time, ttlMs, clock));
+        rewriter = RowRewriter.expiring(table.kind(), state.values().duplicate(),
+                time -> TtlUtils.expired(time, ttlMs, clock.currentTimestamp()));
         this.interval = interval.orElse(Duration.ofMillis(Math.max(ttlMs / 2, MIN_INTERVAL.toMillis())));
         offset = ThreadLocalRandom.current().nextInt(range.getNumberOfKeyGroups());
         next = table.prefix();

@@ -1,7 +1,6 @@
 package io.keelstate.flink.internal.sync;
 
 import io.keelstate.flink.internal.KeyedStore;
-import io.keelstate.flink.internal.state.Cells;
 import io.keelstate.flink.internal.state.Tables;
 import java.io.IOException;
 import java.util.HashMap;
@@ -17,9 +16,7 @@ import org.apache.flink.api.common.state.StateDescriptor;
 import org.apache.flink.api.common.typeutils.TypeSerializer;
 import org.apache.flink.api.java.tuple.Tuple2;
 import org.apache.flink.runtime.checkpoint.CheckpointOptions;
-import org.apache.flink.runtime.state.AbstractKeyedStateBackend;
 import org.apache.flink.runtime.state.CheckpointStreamFactory;
-import org.apache.flink.runtime.state.InternalKeyContextImpl;
 import org.apache.flink.runtime.state.KeyGroupedInternalPriorityQueue;
 import org.apache.flink.runtime.state.Keyed;
 import org.apache.flink.runtime.state.KeyedStateHandle;
@@ -30,23 +27,16 @@ import org.apache.flink.runtime.state.SnapshotResult;
 import org.apache.flink.runtime.state.StateBackend.KeyedStateBackendParameters;
 import org.apache.flink.runtime.state.StateSnapshotTransformer.StateSnapshotTransformFactory;
 import org.apache.flink.runtime.state.heap.HeapPriorityQueueElement;
-import org.apache.flink.runtime.state.metrics.LatencyTrackingStateConfig;
-import org.apache.flink.runtime.state.metrics.SizeTrackingStateConfig;
 
 /** The backend of Flink's synchronous state API. A cache miss blocks the task for a round trip. */
-public final class KeyedBackend<K> extends AbstractKeyedStateBackend<K> {
+public final class KeyedBackend<K> extends KeyedBase<K> {
     final KeyedStore<K> store;
-    final Cells<K> cells;
     Runnable beforeAccess = () -> {};
     private final Map<String, KeyedState<K, ?, ?>> byName = new HashMap<>();
 
-    public KeyedBackend(KeyedStore<K> store, KeyedStateBackendParameters<K> task, LatencyTrackingStateConfig latency,
-            SizeTrackingStateConfig sizes) {
-        super(task.getKvStateRegistry(), store.keys(), task.getEnv().getUserCodeClassLoader().asClassLoader(),
-                task.getEnv().getExecutionConfig(), task.getTtlTimeProvider(), latency, sizes, store.snapshots(),
-                new InternalKeyContextImpl<>(task.getKeyGroupRange(), task.getNumberOfKeyGroups()));
+    public KeyedBackend(KeyedStore<K> store, KeyedStateBackendParameters<K> task, Tracking tracking) {
+        super(store, task, tracking);
         this.store = store;
-        cells = new Cells<>(store.keys(), task.getNumberOfKeyGroups());
     }
 
     public KeyedStore<K> store() {
@@ -68,12 +58,6 @@ public final class KeyedBackend<K> extends AbstractKeyedStateBackend<K> {
     public void setCurrentKey(K key) {
         super.setCurrentKey(key);
         cells.select(key, getCurrentKeyGroupIndex());
-    }
-
-    @Override
-    public void setCurrentKeyAndKeyGroup(K key, int keyGroup) {
-        super.setCurrentKeyAndKeyGroup(key, keyGroup);
-        cells.select(key, keyGroup);
     }
 
     @Override
@@ -118,7 +102,7 @@ public final class KeyedBackend<K> extends AbstractKeyedStateBackend<K> {
         return getKeys(List.of(state), namespace);
     }
 
-    @Override
+    /** Flink 1.20 does not ask for it. */
     public <N> Stream<K> getKeys(List<String> states, N namespace) {
         return new KeyListing<>(this).keys(states, namespace);
     }
@@ -155,7 +139,7 @@ public final class KeyedBackend<K> extends AbstractKeyedStateBackend<K> {
         return true;
     }
 
-    @Override
+    /** Flink asks for it from 2.2 on. */
     public String getBackendTypeIdentifier() {
         return KeyedStore.TYPE;
     }

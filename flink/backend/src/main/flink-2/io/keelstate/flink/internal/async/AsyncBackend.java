@@ -170,7 +170,7 @@ public final class AsyncBackend<K> implements AsyncKeyedStateBackend<K> {
         return true;
     }
 
-    @Override
+    /** Flink asks for it from 2.2 on. */
     public String getBackendTypeIdentifier() {
         return KeyedStore.TYPE;
     }

@@ -1,6 +1,7 @@
 package io.keelstate.flink.internal.cluster;
 
-import io.keelstate.flink.KeelstateOptions;
+import io.keelstate.flink.internal.JarCheck;
+import io.keelstate.flink.internal.JavaCheck;
 import java.net.URI;
 import org.apache.flink.configuration.Configuration;
 import org.apache.flink.core.fs.FileSystem;
@@ -18,9 +19,9 @@ public final class MarkFileSystemFactory implements FileSystemFactory {
     @Override
     public void configure(Configuration config) {
         try {
-            if (config.contains(KeelstateOptions.ENDPOINTS)) {
-                Homes.remember(Target.of(config), config.get(KeelstateOptions.KEYSPACE));
-            }
+            JavaCheck.run();
+            JarCheck.run();
+            MarkFileSystem.configure(config);
         } catch (RuntimeException e) { // it must not stop a Flink cluster whose other jobs have other backends
             LoggerFactory.getLogger(MarkFileSystemFactory.class).warn("Ignoring the settings of Keelstate: {}", e.getMessage());
         }
@@ -28,6 +29,7 @@ public final class MarkFileSystemFactory implements FileSystemFactory {
 
     @Override
     public FileSystem create(URI uri) {
-        return new MarkFileSystem();
+        JavaCheck.run();
+        return MarkFileSystem.instance();
     }
 }

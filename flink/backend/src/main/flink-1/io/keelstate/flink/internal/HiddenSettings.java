@@ -1,0 +1,106 @@
+package io.keelstate.flink.internal;
+
+import java.io.IOException;
+import java.util.Objects;
+import javax.annotation.Nullable;
+import org.apache.flink.configuration.CheckpointingOptions;
+import org.apache.flink.configuration.Configuration;
+import org.apache.flink.configuration.IllegalConfigurationException;
+import org.apache.flink.core.fs.Path;
+import org.apache.flink.runtime.execution.Environment;
+import org.apache.flink.runtime.state.CheckpointStorage;
+import org.apache.flink.runtime.state.CheckpointStorageLoader;
+import org.apache.flink.runtime.state.hashmap.HashMapStateBackend;
+import org.apache.flink.runtime.state.storage.FileSystemCheckpointStorage;
+import org.apache.flink.runtime.state.storage.JobManagerCheckpointStorage;
+import org.apache.flink.streaming.api.graph.StreamConfig;
+import org.apache.flink.util.DynamicCodeLoadingException;
+
+/**
+ * Finds what a job has asked for and Flink 1.20 has kept from the backend. Flink ignores an object that is given to
+ * {@code setCheckpointStorage} if the backend is a storage itself, and shows a backend from {@code setStateBackend}
+ * only the cluster's settings. Checkpoints would go elsewhere, or stay in the JobManager's memory. Only a task sees
+ * both sides.
+ */
+final class HiddenSettings {
+    private static final String IN_CODE = "Flink does not pass a job's settings to a backend from env.setStateBackend. "
+            + "Remove that call and set state.backend.type: keelstate, or pass them to the backend's configure().";
+
+    private HiddenSettings() {}
+
+    /** @param known the settings that the backend has */
+    static void refuse(Environment task, Configuration known) throws IOException {
+        Configuration job = task.getJobConfiguration();
+        for (String key : Settings.optionsOf(job).keySet()) {
+            if (!known.containsKey(key)) {
+                throw ignored(key);
+            }
+        }
+        String savepoints = job.get(CheckpointingOptions.SAVEPOINT_DIRECTORY);
+        ClassLoader classLoader = task.getUserCodeClassLoader().asClassLoader();
+        StreamConfig code = new StreamConfig(task.getTaskConfiguration());
+        boolean backendInCode = code.getStateBackend(classLoader) != null;
+        if (backendInCode && savepoints != null
+                && !savepoints.equals(known.get(CheckpointingOptions.SAVEPOINT_DIRECTORY))) {
+            throw ignored(CheckpointingOptions.SAVEPOINT_DIRECTORY.key());
+        }
+        CheckpointStorage storageInCode = code.getCheckpointStorage(classLoader);
+        if (storageInCode == null && !backendInCode) {
+            return;
+        }
+        CheckpointStorage wanted = load(storageInCode, job, known, classLoader);
+        CheckpointStorage used = load(null, known, known, classLoader);
+        if (!serves(used, wanted)) {
+            throw new IllegalConfigurationException("The job asks for checkpoints in " + describe(wanted)
+                    + ", but with the Keelstate state backend they would go to " + describe(used)
+                    + ", because it takes the checkpoint storage from the configuration. " + remedy(wanted)
+                    + (backendInCode ? " " + IN_CODE : ""));
+        }
+    }
+
+    private static IllegalConfigurationException ignored(String key) {
+        return new IllegalConfigurationException("The job's " + key + " would be ignored. " + IN_CODE);
+    }
+
+    private static CheckpointStorage load(@Nullable CheckpointStorage inCode, Configuration job, Configuration rest,
+            ClassLoader classLoader) throws IOException {
+        try {
+            return CheckpointStorageLoader.load(inCode, new HashMapStateBackend(), job, rest, classLoader, null);
+        } catch (DynamicCodeLoadingException e) {
+            throw new IOException("Could not load the job's checkpoint storage. " + e.getMessage(), e);
+        }
+    }
+
+    private static boolean serves(CheckpointStorage used, CheckpointStorage wanted) {
+        if (directoryOf(wanted) != null && !Objects.equals(directoryOf(wanted), directoryOf(used))) {
+            return false;
+        } else if (wanted instanceof JobManagerCheckpointStorage memory) {
+            return !(used instanceof JobManagerCheckpointStorage other)
+                    || other.getMaxStateSize() >= memory.getMaxStateSize();
+        }
+        return used.getClass() == wanted.getClass();
+    }
+
+    @Nullable
+    private static Path directoryOf(CheckpointStorage storage) {
+        return storage instanceof FileSystemCheckpointStorage files ? files.getCheckpointPath()
+                : storage instanceof JobManagerCheckpointStorage memory ? memory.getCheckpointPath() : null;
+    }
+
+    private static String describe(CheckpointStorage storage) {
+        if (storage instanceof JobManagerCheckpointStorage memory) {
+            return "the JobManager's memory (up to " + memory.getMaxStateSize() + " bytes a state)";
+        }
+        return storage.getClass() == FileSystemCheckpointStorage.class ? String.valueOf(directoryOf(storage))
+                : storage.getClass().getName();
+    }
+
+    private static String remedy(CheckpointStorage wanted) {
+        String start = "Set " + CheckpointingOptions.CHECKPOINT_STORAGE.key() + " to ";
+        if (wanted.getClass() == FileSystemCheckpointStorage.class || wanted instanceof JobManagerCheckpointStorage) {
+            return start + "filesystem and " + CheckpointingOptions.CHECKPOINTS_DIRECTORY.key() + " to "
+                    + Objects.toString(directoryOf(wanted), "a directory") + ".";
+        }
+        return start + "the class of a CheckpointStorageFactory that creates it.";
+    }
+}

@@ -1,0 +1,48 @@
+package io.keelstate.flink;
+
+import static org.assertj.core.api.Assertions.assertThat;
+
+import java.util.List;
+import org.apache.flink.runtime.checkpoint.FullyFinishedOperatorState;
+import org.apache.flink.runtime.checkpoint.OperatorState;
+import org.apache.flink.runtime.checkpoint.OperatorSubtaskState;
+import org.apache.flink.runtime.jobgraph.OperatorID;
+import org.apache.flink.runtime.state.InputChannelStateHandle;
+import org.apache.flink.runtime.state.MergedInputChannelStateHandle;
+import org.apache.flink.streaming.api.datastream.KeyedStream;
+
+/** What the tests of all releases need of Flink 2. */
+final class Release {
+    /** Those that have the synchronous API. */
+    static final List<String> BACKENDS = List.of("keelstate", "rocksdb", "hashmap", "forst");
+    /** The counting job in the newest state API of the release. */
+    static final Job.Pipeline COUNTING = AsyncCounting.PIPELINE;
+
+    private Release() {}
+
+    static <T, K> KeyedStream<T, K> newestApi(KeyedStream<T, K> keyed) {
+        return keyed.enableAsyncState();
+    }
+
+    static OperatorState operator(OperatorID id, int parallelism, int maxParallelism) {
+        return new OperatorState("count", "uid", id, parallelism, maxParallelism);
+    }
+
+    static OperatorState finished(OperatorID id, int parallelism, int maxParallelism) {
+        return new FullyFinishedOperatorState("source", null, id, parallelism, maxParallelism);
+    }
+
+    /** The form in which a task reports records in flight. */
+    static MergedInputChannelStateHandle asReported(InputChannelStateHandle channel) {
+        return MergedInputChannelStateHandle.fromChannelHandles(List.of(channel));
+    }
+
+    static MergedInputChannelStateHandle inputOf(OperatorSubtaskState state) {
+        return (MergedInputChannelStateHandle) state.getInputChannelState().iterator().next();
+    }
+
+    static void assertIsOperator(OperatorState state, OperatorID id) {
+        assertThat(state.getOperatorID()).isEqualTo(id);
+        assertThat(state.getOperatorUid()).contains("uid");
+    }
+}
