@@ -28,11 +28,17 @@ SEED ?=
 # Extra arguments of the scripts behind demo, up, down, status and bench, and of
 # `keelstate-jepsen run` behind jepsen and soak.
 ARGS ?=
-# The release of Flink that the Flink targets run: 2.2 or 2.3. Only the command line sets
+# The release of Flink that the Flink targets run: 1.20, 2.1, 2.2 or 2.3. Only the command line sets
 # it, because the environment may have a FLINK of its own.
 FLINK := 2.2
 export FLINK_RELEASE := $(FLINK)
-$(if $(filter 2.2 2.3,$(FLINK)),,$(error FLINK must be 2.2 or 2.3, not $(FLINK)))
+$(if $(filter 1.20 2.1 2.2 2.3,$(FLINK)),,$(error FLINK must be 1.20, 2.1, 2.2 or 2.3, not $(FLINK)))
+# These build or restore jobs that are written for a later release.
+needs_later_flink := $(filter test test-slow test-long compat bench-flink kafka-test kafka-demo \
+  $(if $(filter 1.20,$(FLINK)),flink-conformance),$(if $(filter 1.20 2.1,$(FLINK)),$(MAKECMDGOALS)))
+$(if $(needs_later_flink),$(error make $(needs_later_flink) needs FLINK=2.2 or 2.3; make java tests $(FLINK)))
+# As in flink/pom.xml.
+flink_target := target$(if $(filter-out 2.2,$(FLINK)),/flink-$(FLINK))
 # What `make flink-conformance` runs: all, a part such as 2/4, or suites such as sql.JoinITCase.
 SUITES ?= all
 
@@ -84,7 +90,7 @@ jepsen_run = bin/keelstate-jepsen run $(if $(SEED),--seed $(SEED)) --revision "$
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-16s %s\n", $$1, $$2}' $(firstword $(MAKEFILE_LIST))
-	@echo "Variables: ROCKSDB=auto|debian|release JOBS= FUZZTIME= PKG= RUN= COUNT= ARGS= FLINK=2.2|2.3"
+	@echo "Variables: ROCKSDB=auto|debian|release JOBS= FUZZTIME= PKG= RUN= COUNT= ARGS= FLINK=1.20|2.1|2.2|2.3"
 
 deps: ## install what the build needs and the machine lacks
 	@build/deps.sh
@@ -138,7 +144,7 @@ rocksdb-release: deps ## build and cache RocksDB without assertions in .deps (ab
 	@JOBS=$(JOBS) build/rocksdb-release.sh
 
 .PHONY: dist install test-packages
-dist: rocksdb-release flink-jar ## write a .tar.gz and a .deb to dist/: VERSION= (docs/install.md)
+dist: rocksdb-release flink-jars ## write a .tar.gz and a .deb to dist/: VERSION= (docs/install.md)
 	@build/deps.sh dpkg-dev
 	@GO="$(GO)" build/packagetools.sh nfpm
 	@GO="$(GO)" $(release_env) build/package.sh dist
@@ -265,7 +271,7 @@ python: python-deps ## test the Python client against real nodes
 protocol-suite: ## check a client against docs/writing-a-client.md: DRIVER='command' ARGS= (docs/protocol-suite.md)
 	@$(GO) run ./client/internal/protocolsuite $(ARGS) $(DRIVER)
 
-.PHONY: java-tools flink-tools java flink-jar flink-demo flink-test flink-conformance bench-flink
+.PHONY: java-tools flink-tools java flink-jar flink-jars flink-releases flink-demo flink-test flink-conformance bench-flink
 test: java-tools
 tools: flink-tools
 java-tools:
@@ -278,13 +284,24 @@ flink-tools: java-tools
 java: deps java-tools ## the linters and all tests of the Java client and the Flink backend
 	@$(runtests) -stages java,java-slow
 
-flink-test: deps flink-tools flink-jar ## the backend in real Flink processes, with kills and splits
+# Whatever FLINK is, the stage flink moves a job from 1.20 to 2.2.
+.PHONY: flink-upgrade-tools
+tools flink-test: flink-upgrade-tools
+flink-upgrade-tools: flink-tools
+	@FLINK_RELEASE=1.20 build/flink.sh
+	@FLINK_RELEASE=2.2 build/flink.sh
+
+flink-test: deps flink-tools flink-jars ## the backend in real Flink processes, with kills and splits
 	@$(runtests) -stages flink
 
-flink-jar: java-tools ## build the Flink state backend, flink/backend/target/keelstate-flink-2.2.jar
-	@echo "building flink/backend/target/keelstate-flink-2.2.jar"
-	@FLINK_RELEASE=2.2 mvn --batch-mode --quiet -f flink/pom.xml --projects backend,flights --also-make \
-	  -DskipTests package
+flink-jar: java-tools ## build the Flink state backend for FLINK=, in flink/backend/target
+	@build/flink-jar.sh $(FLINK:2.3=2.2)
+
+flink-jars: java-tools ## build it for every release of Flink
+	@build/flink-jar.sh 1.20 2.1 2.2
+
+flink-releases: ## all Java tests and the demo on Flink 1.20, 2.1 and 2.3
+	@for release in 1.20 2.1 2.3; do $(MAKE) java flink-demo FLINK=$$release || exit; done
 
 flink-conformance: node keelctl java-tools ## Flink's own SQL suites against a real node: SUITES=all|2/4|NAME
 	@echo "running Flink's SQL suites; flink/conformance/target/conformance.tsv shows each case as its suite ends"
@@ -295,7 +312,9 @@ flink-conformance: node keelctl java-tools ## Flink's own SQL suites against a r
 bench-flink: node keelctl java-tools ## Flink jobs on Keelstate, RocksDB and ForSt (docs/benchmarks.md)
 	@GO="$(GO)" build/tools.sh
 	@mvn --batch-mode --quiet -f flink/pom.xml --projects bench --also-make -Pclasspath -DskipTests package
-	@KEELSTATE_BINARIES=$(CURDIR)/bin java -cp flink/bench/target/classes:$$(cat flink/bench/target/classpath) io.keelstate.flink.bench.Bench $(ARGS)
+	@KEELSTATE_BINARIES=$(CURDIR)/bin java \
+	  -cp flink/bench/$(flink_target)/classes:$$(cat flink/bench/$(flink_target)/classpath) \
+	  io.keelstate.flink.bench.Bench $(ARGS)
 
 .PHONY: bench-clients
 bench-clients: node keelctl python-deps java-tools ## what detours and metrics cost each client (docs/benchmarks.md)

@@ -105,7 +105,9 @@ install)
 dist)
     build_programs
     add_files
-    install -D -m 644 -t "$share/keelstate/flink" flink/backend/target/keelstate-flink-2.2.jar
+    for flink in 1.20 2.1 2.2; do
+        install -D -m 644 -t "$share/keelstate/flink" "flink/backend/target/keelstate-flink-$flink.jar"
+    done
     write_tar
     write_deb
     (cd "$work" && sha256sum -- *.tar.gz *.deb >SHA256SUMS)

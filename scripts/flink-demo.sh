@@ -83,7 +83,7 @@ trap 'exit 130' INT TERM
 
 say "flink-demo: starting three nodes (127.0.0.1:$((grpc + 1)) to $((grpc + 3))) and Flink (http://127.0.0.1:$rest_port), data in $dir/"
 scripts/flink.sh "$home" init "$rest_port" $((base + 20)) "state.backend.keelstate.endpoints: $endpoints"
-say "flink-demo: Flink has keelstate-flink-2.2.jar in lib/, and these settings:"
+say "flink-demo: Flink has $(basename "$home"/lib/keelstate-flink-*.jar) in lib/, and these settings:"
 say "$(grep '^state\.' "$home/conf/config.yaml" | sed 's/^/  /')"
 for i in 1 2 3; do start_node "$i"; done
 start_flink jobmanager

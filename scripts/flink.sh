@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # A Flink cluster on loopback with the Keelstate backend, for the demo and the tests.
 # Run `make flink-jar flink-tools` first. Each process stays in the foreground.
-# FLINK_RELEASE=2.3 selects that release of Flink; `make FLINK=2.3` sets it.
+# FLINK_RELEASE selects another release of Flink than 2.2; `make FLINK=1.20` sets it.
 #
 #   flink.sh HOME init REST_PORT RPC_PORT ['KEY: VALUE'...]   writes HOME/lib and HOME/conf
 #   flink.sh HOME zookeeper PORT                              for a JobManager's high availability
@@ -15,9 +15,10 @@ home=$(realpath -m "${1:?name a directory for Flink}")
 command=${2:-}
 shift 2 || true
 
-backend_jar=$root/flink/backend/target/keelstate-flink-2.2.jar
+release=${FLINK_RELEASE:-2.2}
+backend_jar=$root/flink/backend/target/keelstate-flink-${release/2.3/2.2}.jar
 distribution=$root/.deps/flink
-[ "${FLINK_RELEASE:-}" != 2.3 ] || distribution+=-2.3
+[ "$release" = 2.2 ] || distribution+=-$release
 flights_jar=$root/flink/flights/target/flights.jar
 
 init() {

@@ -58,11 +58,13 @@ func checkTree(t *testing.T, prefix, finalPrefix string) {
 	contains(t, read(t, prefix+unitFile), `ExecStart="`+finalPrefix+`/bin/keelstate-node"`)
 }
 
-// checkFlinkJar looks for the shaded jar, which only make dist includes.
+// checkFlinkJar looks for the shaded jars, which only make dist includes.
 func checkFlinkJar(t *testing.T, prefix string) {
 	t.Helper()
-	contains(t, run(t, "jar", "--list", "--file", prefix+"/share/keelstate/flink/keelstate-flink-2.2.jar"),
-		"keelstate.class", "io/keelstate/shaded/io/grpc/", "META-INF/licenses/NOTICE.txt")
+	for _, flink := range []string{"1.20", "2.1", "2.2"} {
+		contains(t, run(t, "jar", "--list", "--file", prefix+"/share/keelstate/flink/keelstate-flink-"+flink+".jar"),
+			"keelstate.class", "io/keelstate/shaded/io/grpc/", "META-INF/licenses/NOTICE.txt")
+	}
 }
 
 func TestMakeInstall(t *testing.T) {
