@@ -30,16 +30,31 @@ var flinkLibraries = func() string {
 	return "../../.deps/flink/lib/*"
 }()
 
-// compileFlinkPrograms compiles against Flink alone, as users do with their jobs.
-var compileFlinkPrograms = sync.OnceValue(func() error {
-	sources, _ := filepath.Glob("../../flink/compat/src/main/java/io/keelstate/compat/*.java") // the pattern is valid
-	args := []string{"-J-XX:TieredStopAtLevel=1", "--release", "17", "-proc:none", "-Xlint:all,-classfile,-path",
-		"-Werror", "-cp", flinkLibraries, "-d", filepath.Join(binaries, "classes")}
-	if out, err := exec.Command("javac", append(args, sources...)...).CombinedOutput(); err != nil {
-		return fmt.Errorf("compiling flink/compat (make flink-tools installs what it needs): %w\n%s", err, out)
-	}
-	return nil
-})
+// flinkRuntime is a release of Flink. Its function compiles the programs once, and returns their class path.
+type flinkRuntime func() (string, error)
+
+var (
+	flink1 = newFlinkRuntime("flink-1", "../../.deps/flink-1.20/lib/*")
+	flink2 = newFlinkRuntime("flink-2", flinkLibraries)
+)
+
+// newFlinkRuntime compiles against Flink alone, as users do with their jobs.
+func newFlinkRuntime(layer, libraries string) flinkRuntime {
+	return sync.OnceValues(func() (string, error) {
+		classes := filepath.Join(binaries, layer)
+		args := []string{"-J-XX:TieredStopAtLevel=1", "--release", "17", "-proc:none", "-Xlint:all,-classfile,-path",
+			"-Werror", "-cp", libraries, "-d", classes}
+		for _, folder := range []string{"java", layer} {
+			// The pattern is valid.
+			sources, _ := filepath.Glob("../../flink/compat/src/main/" + folder + "/io/keelstate/compat/*.java")
+			args = append(args, sources...)
+		}
+		if out, err := exec.Command("javac", args...).CombinedOutput(); err != nil {
+			return "", fmt.Errorf("compiling flink/compat (make tools installs what it needs): %w\n%s", err, out)
+		}
+		return classes + ":" + libraries, nil
+	})
+}
 
 // javaCommand has the options that suit a JVM that lives for a minute.
 func javaCommand(t *testing.T, args ...string) *exec.Cmd {
@@ -49,14 +64,17 @@ func javaCommand(t *testing.T, args ...string) *exec.Cmd {
 	}, args...)...)
 }
 
-func flinkProgram(t *testing.T, jar, class string) *exec.Cmd {
+// program takes one jar, or several with colons between them.
+func (r flinkRuntime) program(t *testing.T, jar, class string) *exec.Cmd {
 	t.Helper()
-	noError(t, compileFlinkPrograms())
-	if _, err := os.Stat(jar); err != nil {
-		t.Fatalf("%v; run make flink-jar, or build/baseline.sh for a released jar", err)
+	path, err := r()
+	noError(t, err)
+	for _, file := range filepath.SplitList(jar) {
+		if _, err := os.Stat(file); err != nil {
+			t.Fatalf("%v; run make flink-jars, or build/baseline.sh for a released jar", err)
+		}
 	}
-	path := strings.Join([]string{filepath.Join(binaries, "classes"), jar, flinkLibraries}, ":")
-	return javaCommand(t, "-Dlog4j2.configurationFile=../../flink/compat/log4j2.properties", "-cp", path,
+	return javaCommand(t, "-Dlog4j2.configurationFile=../../flink/compat/log4j2.properties", "-cp", jar+":"+path,
 		"io.keelstate.compat."+class)
 }
 
@@ -73,9 +91,11 @@ type flinkJob struct {
 	operators []string
 }
 
-func newFlinkJob(node operator, jar string) *flinkJob {
+func newFlinkJob(node operator, jar string) *flinkJob { return flink2.job(node, jar) }
+
+func (r flinkRuntime) job(node operator, jar string) *flinkJob {
 	t := node.t
-	cmd, log := flinkProgram(t, jar, "Driver"), filepath.Join(t.TempDir(), "flink.log")
+	cmd, log := r.program(t, jar, "Driver"), filepath.Join(t.TempDir(), "flink.log")
 	stderr, err := os.Create(log)
 	noError(t, err)
 	defer stderr.Close()
@@ -169,6 +189,21 @@ func (j *flinkJob) checkpoint() string {
 	return strings.TrimPrefix(j.do("checkpoint")[0], "file:")
 }
 
+func (j *flinkJob) savepoint(format string) string {
+	j.t.Helper()
+	return strings.TrimPrefix(j.do("savepoint", format, "file://"+filepath.Join(j.node.root(), "flink"))[0], "file:")
+}
+
+// nodeForFlink starts a cluster of one node at the newest version that the release supports.
+func nodeForFlink(t *testing.T, r release) operator {
+	o := singleNode(t, r, r, "rocks")
+	o.start(0)
+	o.do("cluster init --shards 2 --nodes n1=" + o.n[0].Raft)
+	o.healthy()
+	return o
+}
+
+// This is TestRecordBaseline for the files of the Java client and the Flink backend.
 // expectState reads every state of every key, which must be as the rounds from 1 have left it.
 func (j *flinkJob) expectState(rounds int) {
 	j.t.Helper()

@@ -19,21 +19,6 @@ func builtJar(b compat.Baseline) string {
 }
 
 // savepoint takes one of the format CANONICAL or NATIVE, and returns its directory.
-func (j *flinkJob) savepoint(format string) string {
-	j.t.Helper()
-	return strings.TrimPrefix(j.do("savepoint", format, "file://"+filepath.Join(j.node.root(), "flink"))[0], "file:")
-}
-
-// nodeForFlink starts a cluster of one node at the newest version that the release supports.
-func nodeForFlink(t *testing.T, r release) operator {
-	o := singleNode(t, r, r, "rocks")
-	o.start(0)
-	o.do("cluster init --shards 2 --nodes n1=" + o.n[0].Raft)
-	o.healthy()
-	return o
-}
-
-// This is TestRecordBaseline for the files of the Java client and the Flink backend.
 func TestRecordBaselineJava(t *testing.T) {
 	compat.EachWithJava(t, func(t *testing.T, b compat.Baseline) {
 		b.Check(t, "flink-settings.txt", settingFacts(t, builtJar(b)))

@@ -23,7 +23,7 @@ func TestFlinkCompatSettings(t *testing.T) {
 }
 
 func settingFacts(t *testing.T, jar string) []string {
-	cmd := flinkProgram(t, jar, "SettingFacts")
+	cmd := flink2.program(t, jar, "SettingFacts")
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	if err := procs.Run(cmd); err != nil {

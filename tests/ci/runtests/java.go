@@ -10,15 +10,23 @@ import (
 // flinkTests matches the tests of the stage flink. They need the jars that the stage java-slow builds.
 const flinkTests = "^TestFlink"
 
+// olderFlinks are the releases that have a jar of their own, and for which only the backend is built.
+var olderFlinks = []string{"1.20", "2.1"}
+
+func onOlderFlink() bool { return slices.Contains(olderFlinks, os.Getenv("FLINK_RELEASE")) }
+
 // maven returns a command on the reactor of all Java modules.
 func maven(args ...string) []string {
+	if onOlderFlink() {
+		args = append([]string{"-pl", "backend", "-am"}, args...)
+	}
 	return append([]string{"mvn", "--batch-mode", "--no-transfer-progress", "-f", "flink/pom.xml"}, args...)
 }
 
 func prepareJava(context.Context, *runner) [][]string { return [][]string{maven("test-compile")} }
 
 func runJava(ctx context.Context, r *runner) tally {
-	return r.javaTest(ctx, "java", "-DexcludedGroups=slow", "test")
+	return r.javaTest(ctx, "java", []string{"-DexcludedGroups=slow", "test"})
 }
 
 func runSlowJava(ctx context.Context, r *runner) tally {
@@ -30,7 +38,14 @@ func runSlowJava(ctx context.Context, r *runner) tally {
 	if r.opts.plain() {
 		args = append(args, "-Ddifferential.seeds=1") // one seed has every kind of cache
 	}
-	t.add(r.javaTest(ctx, "java-slow", args...))
+	runs := [][]string{args}
+	if !onOlderFlink() {
+		for _, release := range olderFlinks { // make flink-releases runs all their tests
+			runs = append(runs, []string{"-Denv.FLINK_RELEASE="+release, "-pl", "backend", "-am",
+				"-Dtest=JobSmokeTest,RemovedApisTest", "-Dsurefire.failIfNoSpecifiedTests=false", "package"})
+		}
+	}
+	t.add(r.javaTest(ctx, "java-slow", runs...))
 	return t
 }
 
@@ -43,8 +58,8 @@ func runFlinkDemo(ctx context.Context, r *runner) tally {
 	return r.check(ctx, "flink-demo", "scripts/flink-demo.sh", "./scripts/flink-demo.sh")
 }
 
-// javaTest builds the programs that the Java tests start, and runs those tests.
-func (r *runner) javaTest(ctx context.Context, stage string, args ...string) tally {
+// javaTest builds the programs that the Java tests start, and runs Maven with each list of arguments.
+func (r *runner) javaTest(ctx context.Context, stage string, runs ...[]string) tally {
 	binaries, err := os.MkdirTemp("", "keelstate-java-binaries-")
 	if err != nil {
 		return failure(stage, "go build", err.Error())
@@ -56,6 +71,9 @@ func (r *runner) javaTest(ctx context.Context, stage string, args ...string) tal
 		return built
 	}
 	// A failed test must not keep the later modules from running theirs.
-	built.add(r.surefire(ctx, stage, slices.Concat([]string{"env", "KEELSTATE_BINARIES=" + binaries}, maven("-Dmaven.test.failure.ignore"), args)...))
+	command := slices.Concat([]string{"env", "KEELSTATE_BINARIES=" + binaries}, maven("-Dmaven.test.failure.ignore"))
+	for _, args := range runs {
+		built.add(r.surefire(ctx, stage, slices.Concat(command, args)...))
+	}
 	return built
 }

@@ -13,7 +13,11 @@ import (
 )
 
 // surefireFolders match where Maven's test plugin leaves the reports of each module.
-var surefireFolders = []string{"clients/java/target/surefire-reports", "flink/*/target/surefire-reports"}
+var surefireFolders = []string{
+	"clients/java/target/surefire-reports",
+	"flink/*/target/surefire-reports",
+	"flink/*/target/flink-*/surefire-reports",
+}
 
 // surefireReport is the report of one test class.
 type surefireReport struct {

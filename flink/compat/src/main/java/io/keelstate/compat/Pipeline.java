@@ -13,8 +13,6 @@ import org.apache.flink.api.java.tuple.Tuple2;
 import org.apache.flink.configuration.Configuration;
 import org.apache.flink.streaming.api.datastream.DataStream;
 import org.apache.flink.streaming.api.environment.StreamExecutionEnvironment;
-import org.apache.flink.streaming.api.functions.sink.legacy.SinkFunction;
-import org.apache.flink.streaming.api.functions.source.legacy.SourceFunction;
 import org.apache.flink.streaming.api.functions.windowing.WindowFunction;
 import org.apache.flink.streaming.api.graph.StreamGraph;
 import org.apache.flink.streaming.api.watermark.Watermark;
@@ -24,12 +22,13 @@ import org.apache.flink.util.Collector;
 
 /**
  * The job of the recorded snapshots. Keep its operators' uids, its states' names and their types, or those no longer
- * restore. A record is a key and a round. The job has three settings of its own:
+ * restore. A record is a key and a round. The job has four settings of its own:
  *
  * <pre>
  * compat.async        false leaves out the operator with State V2, which no canonical savepoint can hold
  * compat.ttl          the TTL of the states that have one, such as PT1S
  * compat.key-padding  the number of spaces behind each key; the output leaves them out
+ * compat.type         adds an operator with a value of this type; see {@link TypedState}
  * </pre>
  */
 @SuppressWarnings("deprecation") // The legacy source and sink need no state of their own.
@@ -67,13 +66,17 @@ final class Pipeline {
         out = out.union(in.filter(record -> record.f1 > READ).keyBy(key, Types.STRING)
                 .window(TumblingEventTimeWindows.of(Duration.ofMillis(2))).apply(new Window()).uid("window"));
         if (Boolean.parseBoolean(config.getString("compat.async", "true"))) {
-            out = out.union(in.keyBy(key, Types.STRING).enableAsyncState().process(new AsyncStates(ttl)).uid("async"));
+            out = out.union(Release.stateV2(in.keyBy(key, Types.STRING), ttl));
+        }
+        String type = config.getString("compat.type", "");
+        if (!type.isEmpty()) {
+            out = out.union(in.keyBy(key, Types.STRING).process(new TypedState(type)).uid("typed"));
         }
         out.addSink(new Sink()).uid("sink").setParallelism(1);
         return env.getStreamGraph();
     }
 
-    private static final class Source implements SourceFunction<Tuple2<String, Integer>> {
+    private static final class Source implements Release.Source<Tuple2<String, Integer>> {
         private static final long serialVersionUID = 1L;
 
         private final String padding;
@@ -118,7 +121,7 @@ final class Pipeline {
         }
     }
 
-    private static final class Sink implements SinkFunction<String> {
+    private static final class Sink implements Release.Sink<String> {
         private static final long serialVersionUID = 1L;
 
         @Override
