@@ -111,7 +111,9 @@ func compareJavaAPI(t *testing.T, oldJar, newJar string) (report string, compati
 	if err != nil && !strings.Contains(out.String(), "There is at least one incompatibility") {
 		t.Fatalf("japicmp: %v\n%s", err, &out)
 	}
-	return out.String(), err == nil && !incompatibleMember.Match(out.Bytes())
+	// japicmp marks any change of the version, but Java 17 also loads the classes of Java 8.
+	report = strings.ReplaceAll(out.String(), "***! CLASS FILE FORMAT VERSION: 52.0 <- 61.0", "compiled for Java 8")
+	return report, err == nil && !incompatibleMember.MatchString(report)
 }
 
 func copyPublicClasses(t *testing.T, to, jar string) {
