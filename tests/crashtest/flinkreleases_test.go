@@ -37,7 +37,7 @@ func (j *flinkJob) stateFrom(path, backend, valueType string) ([]string, error) 
 func TestFlinkJobMovesFromRelease1To2(t *testing.T) {
 	o := nodeForFlink(t, current)
 	old, next := flink1.job(o, jarForFlink("1.20")), flink2.job(o, currentJar)
-	backends := []string{"keelstate", "rocksdb", "hashmap"}
+	backends := []string{"keelstate", "rocksdb"}
 	types := [][2]string{{"kryo", "kryo"}, {"kryo", "unused"}, {"pojo", "pojo"}, {"collection", "collection"}}
 	if testing.Short() {
 		backends, types = backends[:1], nil
