@@ -271,7 +271,8 @@ python: python-deps ## test the Python client against real nodes
 protocol-suite: ## check a client against docs/writing-a-client.md: DRIVER='command' ARGS= (docs/protocol-suite.md)
 	@$(GO) run ./client/internal/protocolsuite $(ARGS) $(DRIVER)
 
-.PHONY: java-tools flink-tools java flink-jar flink-jars flink-releases flink-demo flink-test flink-conformance bench-flink
+.PHONY: java-tools flink-tools java flink-jar flink-demo flink-test flink-conformance bench-flink
+.PHONY: flink-jars flink-releases
 test: java-tools
 tools: flink-tools
 java-tools:

@@ -41,7 +41,7 @@ func runSlowJava(ctx context.Context, r *runner) tally {
 	runs := [][]string{args}
 	if !onOlderFlink() {
 		for _, release := range olderFlinks { // make flink-releases runs all their tests
-			runs = append(runs, []string{"-Denv.FLINK_RELEASE="+release, "-pl", "backend", "-am",
+			runs = append(runs, []string{"-Denv.FLINK_RELEASE=" + release, "-pl", "backend", "-am",
 				"-Dtest=JobSmokeTest,RemovedApisTest", "-Dsurefire.failIfNoSpecifiedTests=false", "package"})
 		}
 	}

@@ -92,7 +92,7 @@ class NativeSnapshotTest {
         List<HandleAndLocalPath> rest = whole.getPrivateState().stream().filter(file -> !file.getLocalPath().endsWith(".sst")).toList();
         assertThatThrownBy(() -> rig.open(new IncrementalRemoteKeyedStateHandle(UUID.randomUUID(), whole.getKeyGroupRange(), 1, List.of(), rest,
                 whole.getMetaDataStateHandle()))).hasMessageContainingAll("rocksdb", "files are complete")
-                .hasMessageFindingMatch("\\d\\.(sst|ldb)"); // the RocksDB of Flink 1.20 names the last that it has tried
+                .hasMessageFindingMatch("\\d\\.(sst|ldb)"); // Flink 1.20 names the suffix that it has tried last
     }
 
     @Test
