@@ -63,9 +63,6 @@ func TestFlinkJobMovesFromRelease1To2(t *testing.T) {
 			want, refusal := next.stateFrom(reference[kind], "rocksdb", read)
 			got, err := next.stateFrom(path, "keelstate", read)
 			t.Logf("%s, %s: RocksDB restores it: %t, Keelstate: %t", pair, kind, refusal == nil, err == nil)
-			if refusal != nil && read == "unused" {
-				continue // Keelstate need not read the serializers of such a state
-			}
 			if (err == nil) != (refusal == nil) || !slices.Equal(got, want) || read == "pojo" && err != nil {
 				t.Errorf("%s, %s: got %q, %v\nRocksDB has %q, %v", pair, kind, got, err, want, refusal)
 			}
