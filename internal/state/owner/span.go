@@ -2,6 +2,7 @@ package owner
 
 import (
 	"cmp"
+	"encoding/binary"
 	"fmt"
 	"maps"
 	"slices"
@@ -16,7 +17,8 @@ const (
 	// maxPartitionBytes holds the longest name of a Kafka topic, and a number.
 	maxPartitionBytes = 512
 
-	spanIdle, spanStarved, spanHasEpoch = 1, 2, 4
+	spanIdle, spanStarved, spanHasEpoch, spanHasTimers = 1, 2, 4, 8
+	maxTimerSets, timerSetBytes                        = 1024, 4
 )
 
 // Span says how far the key groups [Lo, Hi) have come in one partition of a source. It is stored in key group Lo,
@@ -40,8 +42,28 @@ type Span struct {
 	Source string
 	// Label names the worker, and is empty once that has let go.
 	Label string
+	// Timers are the sets that the job fires.
+	Timers TimerSets
 	// CommittedMs is set by the shard.
 	CommittedMs uint64
+}
+
+// TimerSets are ids of states, as they are encoded. So spans can be compared.
+type TimerSets string
+
+// With adds a set.
+func (ts TimerSets) With(id uint32) TimerSets {
+	return ts + TimerSets(binary.BigEndian.AppendUint32(nil, id))
+}
+
+// Has reports whether a set is among them.
+func (ts TimerSets) Has(id uint32) bool {
+	for ; len(ts) >= timerSetBytes; ts = ts[timerSetBytes:] {
+		if binary.BigEndian.Uint32([]byte(ts[:timerSetBytes])) == id {
+			return true
+		}
+	}
+	return false
 }
 
 // Append appends the encoded span.
@@ -56,10 +78,16 @@ func (s *Span) Append(dst []byte) []byte {
 	if s.Epoch != 0 {
 		flags |= spanHasEpoch
 	}
+	if s.Timers != "" {
+		flags |= spanHasTimers
+	}
 	dst = varint.Append(dst, spanVersion, uint64(s.Lo), uint64(s.Hi), s.Stamp, s.Next, s.Watermark, s.Reached,
 		s.CommittedMs, flags)
 	if s.Epoch != 0 {
 		dst = varint.Append(dst, s.Epoch)
+	}
+	if s.Timers != "" {
+		dst = varint.AppendBytes(dst, string(s.Timers))
 	}
 	return varint.AppendBytes(varint.AppendBytes(varint.AppendBytes(dst, s.Partition), s.Source), s.Label)
 }
@@ -80,6 +108,11 @@ func ParseSpan(b []byte) (Span, error) {
 			flags -= spanHasEpoch
 		}
 	}
+	if flags&spanHasTimers != 0 {
+		if s.Timers = TimerSets(in.Bytes()); s.Timers != "" && len(s.Timers)%timerSetBytes == 0 {
+			flags -= spanHasTimers
+		}
+	}
 	s.Partition, s.Source, s.Label = string(in.Bytes()), string(in.Bytes()), string(in.Bytes())
 	if !in.Done() || max(lo, hi) > MaxGroups || flags > spanIdle|spanStarved {
 		return Span{}, fmt.Errorf("reading a span: %w", base.ErrCorrupt)
@@ -94,6 +127,8 @@ func (s *Span) Validate(m int) error {
 		return base.Invalid("key_groups", fmt.Sprintf("give a span the key groups [lo, hi) with lo < hi <= %d", m))
 	case len(s.Partition) > maxPartitionBytes || !utf8.ValidString(s.Partition):
 		return base.Invalid("partition", fmt.Sprintf("name it with up to %d bytes of UTF-8", maxPartitionBytes))
+	case len(s.Timers) > maxTimerSets*timerSetBytes:
+		return base.Invalid("timers", fmt.Sprintf("give a job at most %d sets", maxTimerSets))
 	case s.Next >= 1<<63:
 		return base.Invalid("offset", "use one below 2^63")
 	case max(s.Watermark, s.Reached) > maxWatermark:
@@ -137,6 +172,16 @@ type Spans map[string][]Span
 
 // Add takes in a stored span.
 func (ss Spans) Add(s Span) { ss[s.Partition] = append(ss[s.Partition], s) }
+
+// Any reports whether f holds for one of them.
+func (ss Spans) Any(f func(Span) bool) bool {
+	for _, spans := range ss {
+		if slices.ContainsFunc(spans, f) {
+			return true
+		}
+	}
+	return false
+}
 
 // Tiles returns what Tile makes of each partition, by name.
 func (ss Spans) Tiles(m int) (all []Span) {

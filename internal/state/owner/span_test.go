@@ -11,14 +11,15 @@ import (
 )
 
 var sampleSpan = Span{Partition: "orders-3", Lo: 32, Hi: 300, Stamp: 1<<64 - 1, Next: 1 << 40, Watermark: 1 << 41,
-	Reached: 1<<41 - 5, Idle: true, Starved: true, Source: "id", Label: "pid 7", CommittedMs: 1<<41 + 5, Epoch: 200}
+	Reached: 1<<41 - 5, Idle: true, Starved: true, Source: "id", Label: "pid 7", CommittedMs: 1<<41 + 5, Epoch: 200,
+	Timers: TimerSets("").With(7).With(300)}
 
 func TestGoldenSpan(t *testing.T) {
 	const file = "testdata/golden/v1/span.txt"
 	plain := sampleSpan
-	plain.Epoch = 0
+	plain.Epoch, plain.Timers = 0, ""
 	whole := sampleSpan.Append(nil)
-	got := fmt.Appendf(nil, "span %x\nepoch %x\n", plain.Append(nil), whole)
+	got := fmt.Appendf(nil, "span %x\nfull %x\n", plain.Append(nil), whole)
 	if *rewrite {
 		if err := os.WriteFile(file, got, 0o600); err != nil {
 			t.Fatal(err)
