@@ -30,6 +30,7 @@ type Consumer[V any] struct {
 	// Options are passed to franz-go, for example for SASL, TLS and the session timeout.
 	Options []kgo.Opt
 	// Start has the offsets at which a job begins in partitions that it has never read. By default that is the oldest.
+	// It must not be nil in a new job whose topic another job of the keyspace has read.
 	Start map[int32]int64
 
 	// DecodeKey returns a key of the keyspace's type. By default strings, bytes and integers are read as Kafka's

@@ -44,7 +44,8 @@ func (d decoder[V]) prepare(in consume.Record) (out consume.Prepared, problem *P
 	}
 	var err error
 	if r.Key, out.Key, err = d.key(r.Kafka.Key); err != nil {
-		return out, bad("check the keyspace's key type, or set DecodeKey", "%w: its key: %w", ErrDecode, err)
+		return out, bad("set DecodeKey, or use a new keyspace with the right key type",
+			"%w: its key: %w", ErrDecode, err)
 	}
 	if r.Value, err = d.value(r.Kafka.Value); err != nil {
 		return out, bad("correct the producer, or Decode", "%w: %w", ErrDecode, err)

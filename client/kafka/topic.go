@@ -63,7 +63,8 @@ func (s *source) Extent(ctx context.Context) (out consume.Extent, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	if err := s.describe(ctx); err != nil {
-		return out, s.explain(fmt.Errorf("asking Kafka at %v: %w", s.member.OptValue(kgo.SeedBrokers), err))
+		return out, s.explain(fmt.Errorf("asking Kafka at %v: %w; if it runs, check Brokers and Options",
+			s.member.OptValue(kgo.SeedBrokers), err))
 	}
 	out.ID, out.Partitions = topicID(s.metadata.TopicID), make([]consume.Bounds, len(s.metadata.Partitions))
 	return out, s.explain(cmp.Or(

@@ -3,9 +3,10 @@ package console
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/keelstate/keelstate/internal/base/shell"
 )
 
 // NoCluster is the overview of a node that cannot show a cluster.
@@ -26,15 +27,7 @@ func Uninitialized(node, endpoint string, members []string) *Overview {
 	}}
 }
 
-var plainWord = regexp.MustCompile(`^[\w.,:=-]+$`)
-
-// shellWord quotes a name for a command that users paste into a shell.
-func shellWord(s string) string {
-	if plainWord.MatchString(s) {
-		return s
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
-}
+var shellWord = shell.Word
 
 // Diagnose adds the problems that follow from the rest of the overview, and sets Health.
 func (o *Overview) Diagnose() {

@@ -164,7 +164,7 @@ func mayImport() map[string][]string {
 		"internal/store/accel":            {"internal/base", "internal/store/gaps", "internal/store/tuning", "engine"},
 		"internal/store/gaps":             {"internal/base", "engine"},
 		"internal/console/activity":       {},
-		"internal/console":                {"internal/console/activity"},
+		"internal/console":                {"internal/base/shell", "internal/console/activity"},
 		"internal/store/memory":           {},
 		"internal/store/tuning":           {"internal/base"},
 		"internal/state/branch":           {"internal/base", "engine"},

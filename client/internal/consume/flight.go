@@ -227,7 +227,8 @@ func (w *worker) retry(f *flight, cause error) error {
 			return f.blame(fmt.Errorf("the cluster refuses what the function does: %w", cause))
 		}
 	} else if w.conflicts++; w.conflicts == starving {
-		w.warn("others keep writing this worker's keys, which is slow; give all producers the same partitioner", cause)
+		w.warn("what the functions read keeps changing, which is slow; give all producers the same partitioner, "+
+			"and states a TTL of more than a few seconds", cause)
 	}
 	return errAgain
 }

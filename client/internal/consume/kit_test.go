@@ -134,7 +134,8 @@ type worker struct {
 func (k *kit) newWorker(partitions ...int32) (*worker, consume.Options) {
 	w, o := &worker{kit: k, assign: make(chan []int32, 100)}, k.options
 	w.assign <- partitions
-	o.Source, o.Job = w, must(keel.OpenJob(k.t.Context(), k.Client().Keyspace("k", keel.String.Type()), "job"))
+	o.Source, o.Job = w, must(keel.OpenJob(k.t.Context(), k.Client().Keyspace("k", keel.String.Type()),
+		o.Job.Declaration().Name))
 	return w, o
 }
 

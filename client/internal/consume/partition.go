@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keelstate/keelstate/internal/base/shell"
 	"github.com/keelstate/keelstate/internal/state/owner"
 	"github.com/keelstate/keelstate/keygroup"
 )
@@ -51,6 +52,11 @@ func (p *partition) offsets() (low, high int64) {
 
 func (w *worker) nameOf(partition int32) string { return fmt.Sprint(w.Topic, "-", partition) }
 
+func (w *worker) isOfTopic(partition string) bool {
+	number, ok := strings.CutPrefix(partition, w.Topic+"-")
+	return ok && strings.Trim(number, "0123456789") == ""
+}
+
 func (w *worker) keyGroups() int { return int(w.shards[len(w.shards)-1].Hi) }
 
 // acquire fences the previous workers of the assigned partitions that this one does not hold yet.
@@ -80,7 +86,8 @@ func (w *worker) acquire(ctx context.Context) error {
 			fresh, spans = append(fresh, p), append(spans, p.spans...)
 		}
 	}
-	if err := w.store(ctx, spans, true, func(s *span) { s.sent.Label, s.sent.Starved = w.label, false }); err != nil {
+	take := func(s *span) { s.sent.Label, s.sent.Timers, s.sent.Starved = w.label, w.runner.Timers, false }
+	if err := w.store(ctx, spans, true, take); err != nil {
 		return err
 	}
 	for _, p := range fresh {
@@ -96,7 +103,7 @@ func (w *worker) acquire(ctx context.Context) error {
 
 func (w *worker) checkTopic(stored owner.Spans) error {
 	for name := range stored {
-		if number, ok := strings.CutPrefix(name, w.Topic+"-"); !ok || strings.Trim(number, "0123456789") != "" {
+		if !w.isOfTopic(name) {
 			return Fatal{fmt.Errorf("the job %s has read the partition %q, which is not of the topic %s; use another "+
 				"group, or remove the old partitions with: keelctl job forget",
 				w.Job.Declaration().Name, name, w.Topic)}
@@ -140,7 +147,7 @@ func (w *worker) tile(ctx context.Context, id int32, stored owner.Spans) (*parti
 func (w *worker) resetRemedy(p *partition, offset any) string {
 	d := w.Job.Declaration()
 	return fmt.Sprintf("stop the workers and run: keelctl job reset %s %s %s --offset %v",
-		d.Keyspace, d.Name, p.name, offset)
+		shell.Word(d.Keyspace), shell.Word(d.Name), p.name, offset)
 }
 
 // position decides where a partition continues, once the topic is known to have that offset.
@@ -149,7 +156,8 @@ func (w *worker) position(ctx context.Context, p *partition) error {
 	foreign := func(s *span) bool { return s.stored.Source != "" && s.stored.Source != w.extent.ID }
 	low, high := p.offsets()
 	if slices.ContainsFunc(p.spans, func(s *span) bool { return !foreign(s) && int64(s.stored.Next) > has.End }) {
-		return w.truncated(p, high, fmt.Sprintf("the partition has only the offsets [%d, %d)", has.Start, has.End))
+		return w.truncated(p, high, "N", fmt.Sprintf("it has only the offsets [%d, %d); N is its end if nothing was "+
+			"produced since, and otherwise a worker names N once the partition has regrown", has.Start, has.End))
 	}
 	var problem *Problem
 	if slices.ContainsFunc(p.spans, foreign) {
@@ -187,7 +195,7 @@ func (w *worker) position(ctx context.Context, p *partition) error {
 func (w *worker) seek() error {
 	offsets := map[int32]int64{}
 	for id, p := range w.partitions {
-		offsets[id] = w.firstRead(p)
+		offsets[id], p.checked = w.firstRead(p), 0
 	}
 	return w.Source.Seek(w.extent.ID, offsets)
 }

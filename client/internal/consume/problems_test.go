@@ -3,7 +3,9 @@ package consume_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -124,24 +126,25 @@ func TestTruncationStopsTheWorkerAlsoAfterThePartitionHasRegrown(t *testing.T) {
 	k := newKit(t, 1, cluster.Options{})
 	count := k.counting()
 	k.options.OnProblem = func(context.Context, *consume.Problem) error { return nil }
-	k.produce(0, event{"a", 0}, event{"a", 1}, event{"a", 2})
+	many := slices.Repeat([]event{{"a", 0}}, 300)
+	k.produce(0, many...)
 	w := k.run(0)
 	k.awaitEnd()
 	w.stop()
 	k.records[0], k.elected = k.records[0][:2], 2
-	k.wantStop(consume.ErrTruncated, "offset 3", "[0, 2)", "job reset")
-	k.produce(0, event{"a", 3}, event{"a", 4})
-	for range 2 {
-		k.wantStop(consume.ErrTruncated, "offset 3", "epoch 0, which is at offset 2")
+	k.wantStop(consume.ErrTruncated, "offset 300", "[0, 2)", "job reset")
+	k.produce(0, many...)
+	for _, k.elected = range []int64{2, 200, 299} {
+		k.wantStop(consume.ErrTruncated, "offset 300", fmt.Sprint("from offset ", k.elected, " on"))
 	}
-	k.elected = 3 // a clean election
+	k.elected = 300 // a clean election
 	for range 2 {
 		k.produce(0, event{"a", 5})
 		w = k.run(0)
 		k.awaitEnd()
 		w.stop()
 	}
-	k.want("count", must(count.Load(t.Context(), "a")).Value, 6)
+	k.want("count", must(count.Load(t.Context(), "a")).Value, 304)
 }
 
 func TestFunctionIsNotBlamedForReadsThatAnotherWriterCameBetween(t *testing.T) {

@@ -23,7 +23,7 @@ const (
 )
 
 type schedule struct {
-	nextTick, verified, measured, committed, expired, signed time.Time
+	nextTick, verified, measured, committed, expired, signed, compared time.Time
 	// served says that records have had their turn since the last tick.
 	served bool
 }
@@ -60,6 +60,11 @@ func (w *worker) tick(ctx context.Context) error {
 	}
 	if len(w.partitions) > 0 && w.due(&w.expired, expireEvery) {
 		if err := w.expire(ctx); err != nil {
+			return err
+		}
+	}
+	if len(w.Timers) > 0 && len(w.partitions) > 0 && w.due(&w.compared, signEvery) {
+		if err := w.checkNeighbours(ctx, stored); err != nil {
 			return err
 		}
 	}
@@ -108,6 +113,7 @@ func (w *worker) followTopic(ctx context.Context, stored owner.Spans) error {
 	err := w.measure(ctx)
 	if err == nil {
 		w.raiseWatermark(stored)
+		w.reportDeserted(stored)
 		err = w.advanceIdle(ctx, stored)
 	}
 	if _, fatal := errors.AsType[Fatal](err); fatal || errors.Is(err, ErrRecreated) {

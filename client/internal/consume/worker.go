@@ -76,6 +76,8 @@ type worker struct {
 	reading atomic.Bool
 	// longestWait is that for the cluster, since the functions of the last batch began.
 	longestWait time.Duration
+	// further is what the search for a truncation has added to the overlap.
+	further int64
 	holding
 }
 
@@ -95,6 +97,7 @@ type holding struct {
 	// watermark is the job's, as in owner.Span.
 	watermark uint64
 	sweeps    []sweep
+	sightings []sighting
 	schedule
 }
 
@@ -111,7 +114,7 @@ func Run(ctx context.Context, o Options) error {
 	intercept.Watch(w.runner.Cluster)
 	defer w.runner.Close()
 	for _, set := range o.Timers {
-		w.runner.Timers = append(w.runner.Timers, set.ID)
+		w.runner.Timers = w.runner.Timers.With(set.ID)
 	}
 	// A step is not cut short, because the outcome of its requests would be unknown.
 	working, cancel := context.WithCancel(context.WithoutCancel(ctx))
@@ -168,7 +171,11 @@ func (w *worker) checkJob(ctx context.Context) error {
 			"the job has positions of workers that own key groups; "+
 				"use another group, and give it their offsets in Start")
 	}
-	return err
+	own, spansErr := w.Spans(ctx)
+	if err := cmp.Or(err, spansErr); err != nil {
+		return err
+	}
+	return w.checkNeighbours(ctx, own)
 }
 
 func (w *worker) step(ctx context.Context) error {
@@ -205,7 +212,9 @@ func (w *worker) recover(ctx context.Context, err error) error {
 	switch {
 	case err == nil, errors.Is(err, errAgain):
 		return nil
-	case errors.Is(err, errResharded):
+	case errors.Is(err, errResharded), errors.Is(err, errFurtherBack):
+	case errors.Is(err, keel.ErrUndeclared):
+		return fmt.Errorf("the job %q or one of its states was dropped: %w", w.Job.Declaration().Name, err)
 	case refused(err):
 		return err
 	default:

@@ -34,7 +34,7 @@ func Guard(ctx context.Context, f func(context.Context) error) (err error) {
 		switch p := recover().(type) {
 		case nil:
 		case abort:
-			err = fmt.Errorf("%w\n%s", p.error, debug.Stack())
+			err = p.error
 		default:
 			err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
 		}

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"sync"
 
 	"google.golang.org/protobuf/proto"
@@ -95,7 +94,7 @@ func (c *call) Write(m *pb.Mutation) error {
 				"branched state; for another key, produce to a topic that has it, and consume that")
 		case m.Op == pb.MutationOp_MUTATION_OP_TIMER_CONSUME:
 			return misuse("a timer is consumed together with its function's writes; leave ConsumeOp out")
-		case m.Op == pb.MutationOp_MUTATION_OP_TIMER_SET && !slices.Contains(c.runner.Timers, m.State):
+		case m.Op == pb.MutationOp_MUTATION_OP_TIMER_SET && !c.runner.Timers.Has(m.State):
 			return misuse("the timers %s/%s would never fire; give them a function in OnTimer", v.Keyspace, v.Name)
 		case m.Op == pb.MutationOp_MUTATION_OP_TIMER_SET:
 			m.Partition = c.task.Partition

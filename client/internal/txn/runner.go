@@ -8,6 +8,7 @@ import (
 
 	keel "github.com/keelstate/keelstate/client"
 	"github.com/keelstate/keelstate/client/internal/intercept"
+	"github.com/keelstate/keelstate/internal/state/owner"
 )
 
 // ErrTask says that a function has failed. Its Task has the error.
@@ -30,7 +31,7 @@ type Runner struct {
 	Cluster string
 	KeyType keel.Type
 	// Timers are the sets that have a function.
-	Timers []uint32
+	Timers owner.TimerSets
 
 	ctx           context.Context
 	todo          []*Key

@@ -38,7 +38,8 @@ class WithoutKafka(ClusterTest):
         span = Span(32, 300, 2**64 - 1, 2**40, 2**41, 2**41 - 5, 2**41 + 5, True, True, "orders-3", "id",
                     "pid 7")
         self.assertEqual((parse_span(data), span.encode()), (span, data))
-        data, span = bytes.fromhex(golden("owner", "span.txt")["epoch"]), span._replace(epoch=200)
+        data = bytes.fromhex(golden("owner", "span.txt")["full"])
+        span = span._replace(epoch=200, timers=(7, 300))
         self.assertEqual((parse_span(data), span.encode()), (span, data))
         for damaged in data + b"\0", *(data[:size] for size in range(len(data))):
             with self.fails("corrupt"):

@@ -89,14 +89,14 @@ class Topics(KafkaTest):
             return mock.patch.object(Topic, "poll", with_epochs)
 
         self.create()
-        self.produce([("k", 1), ("k", 1), ("k", "bad"), ("k", 1)])
-        self.failure(Problem, "offset 2")
+        self.produce([("k", 1)] * 40 + [("k", "bad"), ("k", 1)])
+        self.failure(Problem, "offset 40")
         with elected(1):
-            problem = self.failure(Problem, "offset 2: .*at offset 1 or before", on_problem=id)
-        with elected(2):
+            problem = self.failure(Problem, "offset 40: .*--offset 1$", on_problem=id)
+        with elected(40):
             self.start(on_problem=id)
-            self.eventually(lambda: {(span.next, span.epoch) for span in self.spans()}, {(4, 2)})
-        self.assertEqual((problem.cause, self.totals()), ("truncated", {"k": 3}))
+            self.eventually(lambda: {(span.next, span.epoch) for span in self.spans()}, {(42, 2)})
+        self.assertEqual((problem.cause, self.totals()), ("truncated", {"k": 41}))
 
     def test_added_partitions_are_read(self):
         self.create()
@@ -117,6 +117,8 @@ class Topics(KafkaTest):
             "security.protocol": "SASL_SSL", "sasl.mechanism": "PLAIN",
             "ssl.ca.pem": os.environ["KAFKA_CERTIFICATE"],
             "sasl.username": os.environ["KAFKA_USER"], "sasl.password": os.environ["KAFKA_PASSWORD"]}
-        self.failure(Error, "unauthenticated", brokers=broker, config=login | {"sasl.password": "wrong"})
+        with self.assertLogs("keelstate", "WARNING") as logs:
+            self.failure(Error, "unauthenticated", brokers=broker, config=login | {"sasl.password": "wrong"})
+        self.assertIn("librdkafka reports FAIL", str(logs.output))
         self.start(brokers=broker, config=login | {"partition.assignment.strategy": "range"})
         self.eventually(self.totals, {"k": 1})

@@ -7,9 +7,10 @@ import threading
 from unittest import mock
 
 from broker import KafkaTest
-from keelstate import Error
+from keelstate import STRING, Error
 from keelstate.kafka import Problem
-from support import NodeTest
+from keelstate.v1 import state_pb2 as pb
+from support import NodeTest, until
 
 KEYS = [f"k{n}" for n in range(20)]
 
@@ -41,6 +42,23 @@ class Workers(KafkaTest):
         with mock.patch.object(type(self.space), "job", side_effect=[Error("unavailable", ""), self.job]):
             self.start()
             self.eventually(self.offsets, [1])
+
+    def test_a_second_job_takes_neither_the_topic_nor_the_timers_by_mistake(self):
+        timers = {self.space.event_timers("ends"): id}
+        self.create()
+        self.produce([("k", 1), ("k", "bad")])
+        self.failure(Problem, "offset 1", on_timer=timers)
+        self.failure(Error, "has applied the topic", group="my job")
+        self.failure(Error, "fires the timers 'ends'", group="my job", start={}, on_timer=timers)
+        self.failure(Problem, "job reset .* 'my job' ", group="my job", start={})
+
+    @mock.patch("keelstate._consume.neighbours._DESERTED_SECONDS", 0)
+    def test_a_copy_of_the_job_in_the_same_group_is_reported(self):
+        self.create(2)
+        with self.assertLogs("keelstate", "WARNING") as logs:
+            self.start()
+            self.start(space=self.client.keyspace(self.name + "-copy", STRING))
+            until(lambda: "uses the same consumer group" in str(logs.output))
 
     def test_two_workers_share_their_keys(self):
         def note(record):
@@ -83,7 +101,12 @@ class Changes(KafkaTest, NodeTest):
         def replaced(record):
             self.add_up(record)
             if record.kafka.offset() == 0:
-                self.keelctl("job", "reset", self.name, self.name, f"{self.name}-0", "--offset", 1, "--yes")
+                self.threads.submit(overtake).result()
+
+        def overtake():
+            self.client.batch().add(*[
+                pb.Mutation(op=pb.MUTATION_OP_SPAN, state=self.job._id, key_group=span.lo, version=span.stamp,
+                            value=span._replace(stamp=1, next=1).encode()) for span in self.spans()]).commit()
 
         self.create()
         self.produce([("k", 100), ("k", 1)])

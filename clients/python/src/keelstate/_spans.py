@@ -1,5 +1,6 @@
 """The spans of docs/partition-ownership.md. internal/state/owner has the same rules in Go."""
 
+import struct
 from collections.abc import Iterable, Sequence
 from itertools import chain, pairwise
 from typing import NamedTuple
@@ -13,7 +14,7 @@ from .v1 import cluster_pb2
 from .v1 import state_pb2 as pb
 
 _VERSION = 1
-_IDLE, _STARVED, _HAS_EPOCH = 1, 2, 4
+_IDLE, _STARVED, _HAS_EPOCH, _HAS_TIMERS = 1, 2, 4, 8
 
 
 class Span(NamedTuple):
@@ -32,11 +33,14 @@ class Span(NamedTuple):
     source: str = ""
     label: str = ""
     epoch: int = 0
+    timers: tuple[int, ...] = ()
 
     def encode(self) -> bytes:
-        flags = self.idle * _IDLE | self.starved * _STARVED
+        flags = self.idle * _IDLE | self.starved * _STARVED | bool(self.timers) * _HAS_TIMERS
         head = numbers(_VERSION, self.lo, self.hi, self.stamp, self.next, self.watermark, self.reached,
                        self.committed_ms, *((flags | _HAS_EPOCH, self.epoch) if self.epoch else (flags,)))
+        if self.timers:
+            head += sized(struct.pack(f">{len(self.timers)}I", *self.timers))
         return head + b"".join([sized(text.encode()) for text in (self.partition, self.source, self.label)])
 
 
@@ -51,13 +55,16 @@ def parse_span(data: bytes) -> Span:
         lo, hi, stamp, offset, watermark, reached, committed_ms, flags = [reader.number() for _ in range(8)]
         if epoch := flags & _HAS_EPOCH and reader.number():
             flags -= _HAS_EPOCH
+        if ids := reader.sized() if flags & _HAS_TIMERS else b"":
+            flags -= _HAS_TIMERS
+        timers = struct.unpack(f">{len(ids) // 4}I", ids)
         partition, source, label = [reader.sized().decode() for _ in range(3)]
         if reader.more or max(lo, hi) > MAX_GROUPS or flags > _IDLE | _STARVED:
             raise ValueError("a field is unknown or out of range")
-    except ValueError as e:
+    except (ValueError, struct.error) as e:
         raise Error("corrupt", f"a span cannot be read: {e}") from None
     return Span(lo, hi, stamp, offset, watermark, reached, committed_ms, bool(flags & _IDLE),
-                bool(flags & _STARVED), partition, source, label, epoch)
+                bool(flags & _STARVED), partition, source, label, epoch, timers)
 
 
 def tile(stored: Sequence[Span], cuts: Iterable[int], key_groups: int) -> tuple[list[Span], bool]:

@@ -34,7 +34,8 @@ class Consumer(Generic[K, V]):
     `on_problem` is called at least once for each problem with the input. If it returns, a bad record is
     skipped, and a partition that lacks the job's offset continues at its oldest. It raises to stop.
     `config` has librdkafka's settings, for example for SASL, TLS and the session timeout.
-    `start` has the offsets for partitions that the job has never read. The default is the oldest.
+    `start` has the offsets for partitions that the job has never read. The default is the oldest. It must
+    be given to a new job whose topic another job of the keyspace has read.
     `decode_key` returns a key of the keyspace's type. By default strings, bytes and integers are read as
     Kafka's serializers write them.
     `decode` gets the bytes of a value, or None for a tombstone. By default those are the record's value.
@@ -68,9 +69,11 @@ class Consumer(Generic[K, V]):
         timers = _timer_sets(keyspace, on_timer or {})
         decoder = Decoder(keyspace._keys, decode_key, decode, time, max_ahead // MILLISECOND,
                           needs_time=time is not None or any(s.in_event_time for s in timers))
-        self._keyspace, self._settings, self._stop = keyspace, Settings(brokers, group, config or {}), Stop()
-        self._options = Options(topic, group, decoder, on_record, timers, on_problem, dict(start or {}),
-                                lateness // MILLISECOND, idle.total_seconds())
+        self._keyspace, self._stop = keyspace, Stop()
+        self._settings = Settings(brokers, topic, group, config or {})
+        self._options = Options(topic, group, decoder, on_record, timers, on_problem,
+                                None if start is None else dict(start), lateness // MILLISECOND,
+                                idle.total_seconds())
 
     def run(self) -> None:
         """Call the functions in this thread until `stop`. Wait while Kafka or the cluster is away.

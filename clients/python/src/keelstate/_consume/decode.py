@@ -67,8 +67,8 @@ class Decoder:
             else:
                 key, encoded = self._decode_key(data)
         except Exception as e:
-            raise BadRecord("decode", f"the record's key cannot be decoded: {e}; check the keyspace's key "
-                            "type, or set decode_key") from e
+            raise BadRecord("decode", f"the record's key cannot be decoded: {e}; set decode_key, or use a "
+                            "new keyspace with the right key type") from e
         try:
             record = Record(key, self._value(message.value()) if self._value else message.value(), message)
             if self._time:

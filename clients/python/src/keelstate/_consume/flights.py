@@ -124,8 +124,8 @@ class Flights:
         if isinstance(cause, PreconditionFailed):
             self._holding.conflicts += 1
             if self._holding.conflicts == STARVING:
-                self._worker.warn("others keep writing this worker's keys, which is slow; give all producers "
-                                  "the same partitioner", cause)
+                self._worker.warn("what the functions read keeps changing, which is slow; give all producers "
+                                  "the same partitioner, and states a TTL of more than a few seconds", cause)
         elif flight.size == 1:
             return blame(flight.first, cause, "the cluster refuses what the function does")
         return Again()

@@ -1,7 +1,5 @@
 """Acquiring partitions, and letting go of them. No flight is under way meanwhile."""
 
-import re
-
 from .._errors import Error, invalid
 from .._owner import process_label
 from .._spans import Spans, tile
@@ -14,14 +12,15 @@ def acquire(holding: Holding) -> None:
     """Fence the previous workers of the assigned partitions that this one does not hold yet."""
     stored, label, topic = holding.verify(), process_label(), holding.options.topic
     for name in stored:
-        if not re.fullmatch(re.escape(topic) + "-[0-9]+", name):
+        if not holding.options.is_of_topic(name):
             raise Fatal(Error("conflict", f"the job has read the partition {name!r}, which is not of the "
                               f"topic {topic}; use another group, or remove the old partitions with: "
                               "keelctl job forget", holding.store.job.name))
     holding.measure()
     holding.raise_watermark(stored)
     fresh = {n: _plan(holding, n, stored) for n in holding.worker.assigned if n not in holding.partitions}
-    holding.write({span: span.sent._replace(label=label, starved=False)
+    timers = tuple(holding.worker.runner.timers)
+    holding.write({span: span.sent._replace(label=label, timers=timers, starved=False)
                    for partition in fresh.values() for span in partition.spans}, in_order=True)
     holding.partitions.update(fresh)
     for partition in fresh.values():
@@ -41,6 +40,8 @@ def release(holding: Holding, gone: set[int]) -> None:
 
 
 def _seek(holding: Holding) -> None:
+    for partition in holding.partitions.values():
+        partition.checked = 0
     offsets = {number: first_read(holding, p) for number, p in holding.partitions.items()}
     holding.worker.topic.seek(holding.extent.id, offsets)
 
@@ -51,7 +52,7 @@ def _plan(holding: Holding, number: int, stored: Spans) -> Partition:
     if number >= len(extent.offsets):
         raise Interrupted(f"the group has assigned partition {number}, which the topic does not have")
     has = extent.offsets[number]
-    start = holding.options.start.get(number, has.start)
+    start = (holding.options.start or {}).get(number, has.start)
     if name not in stored and not has.start <= start <= has.stop:
         raise Fatal(invalid(f"{name} has no offset {start}; use one from {has.start} to {has.stop}", "start"))
     tiles, lost = tile(stored.get(name, ()), [s.start for s in holding.shards], holding.store.key_groups)
@@ -70,8 +71,9 @@ def _check_position(holding: Holding, partition: Partition) -> None:
     source, has = holding.extent.id, holding.extent.offsets[partition.number]
     foreign = [s for s in partition.spans if s.stored.source not in ("", source)]
     if any(s.stored.next > has.stop and s not in foreign for s in partition.spans):
-        raise truncated(holding, partition, max(partition.offsets()),
-                        f"the partition has only the offsets [{has.start}, {has.stop})")
+        raise truncated(holding, partition, max(partition.offsets()), "N",
+                        f"it has only the offsets [{has.start}, {has.stop}); N is its end if nothing was "
+                        "produced since, and otherwise a worker names N once the partition has regrown")
     behind = [s for s in partition.spans if s.stored.next < has.start]
     if foreign:
         cause, offset, text = "recreated", max(partition.offsets()), "the topic was recreated"

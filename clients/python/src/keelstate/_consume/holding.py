@@ -2,6 +2,7 @@
 
 import math
 import os
+import shlex
 import time
 from bisect import bisect_right
 from dataclasses import dataclass, field
@@ -37,6 +38,7 @@ class Lasting:
     stamp: int = field(default_factory=lambda: int.from_bytes(os.urandom(8), "big") >> 1)  # the newest
     limit: int = FIRST_BATCH  # of records or timers in the next batch
     backoff: float = 0.0
+    further: int = 0  # what the search for a truncation has added to the overlap
 
 
 @dataclass(eq=False, slots=True)
@@ -95,7 +97,7 @@ class Holding:
 
     def reset_remedy(self, partition: Partition, offset: object) -> str:
         job = self.store.job
-        return (f"stop the workers and run: keelctl job reset {job.keyspace} {job.name} "
+        return (f"stop the workers and run: keelctl job reset {shlex.join((job.keyspace, job.name))} "
                 f"{partition.name} --offset {offset}")
 
     def report(self, problem: Problem) -> None:

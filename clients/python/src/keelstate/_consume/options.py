@@ -1,5 +1,6 @@
 """What the user has said about a worker, after it was checked."""
 
+import re
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
@@ -27,6 +28,9 @@ class Options:
     on_record: Callable[[Record[Any, Any]], object]
     timers: list[TimerSet]
     on_problem: Callable[[Problem], object] | None
-    start: dict[int, int]
+    start: dict[int, int] | None
     lateness_ms: int
     idle_seconds: float
+
+    def is_of_topic(self, partition: str) -> bool:
+        return bool(re.fullmatch(re.escape(self.topic) + "-[0-9]+", partition))

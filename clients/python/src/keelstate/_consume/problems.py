@@ -52,6 +52,10 @@ class Resharded(Interrupted):
     """The shards have changed, which needs no wait."""
 
 
+class FurtherBack(Interrupted):
+    """The search for a truncation has to read earlier records, which needs no wait."""
+
+
 class KafkaAway(Interrupted):
     """A request to Kafka has failed, and may succeed later."""
 

@@ -7,7 +7,7 @@ from .batch import Key, Task
 from .decode import BadRecord, Record
 from .flights import Flight, Flights, blame
 from .holding import MAX_BATCH, Holding, Partition
-from .problems import Fatal, Problem
+from .problems import Fatal, FurtherBack, Problem
 from .truncation import check_epoch
 
 
@@ -54,7 +54,7 @@ def poll(holding: Holding, seconds: float) -> None:
                     _report(holding, entry, bad)
             partition.polled = offset + 1
             holding.queue.append(entry)
-    except Fatal as e:
+    except (Fatal, FurtherBack) as e:
         holding.after_queue = e
 
 

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from .._errors import invalid
-from .._log import log
+from .warner import KafkaLog
 
 _OFFSETS = "the offsets in Keelstate decide where the job reads, and start where a new one begins"
 _RESERVED = {
@@ -28,7 +28,8 @@ _COOPERATIVE = "cooperative-sticky"  # as the Go workers have it
 
 
 class Settings:
-    def __init__(self, brokers: str | Iterable[str], group: str, config: Mapping[str, Any]) -> None:
+    def __init__(self, brokers: str | Iterable[str], topic: str, group: str,
+                 config: Mapping[str, Any]) -> None:
         addresses = list(brokers) if isinstance(brokers, Iterable) else []
         if not addresses or not all(isinstance(address, str) and address for address in addresses):
             raise invalid(f"expected HOST:PORT of at least one broker, got {brokers!r}", "brokers")
@@ -39,7 +40,8 @@ class Settings:
             if not agrees and (remedy := _RESERVED.get(name.removeprefix("topic."))):
                 raise invalid(f"leave out {name}; {remedy}", "config")
         self.brokers = brokers if isinstance(brokers, str) else ",".join(addresses)
-        common = {"logger": log, **config, **_FIXED, "bootstrap.servers": self.brokers, "group.id": group}
+        common = {"logger": KafkaLog(topic), **config, **_FIXED, "bootstrap.servers": self.brokers,
+                  "group.id": group}
         self.admin = {name: value for name, value in common.items()
                       if name not in _FIXED and not name.startswith(_OF_CONSUMERS)}
         self.admin["allow.auto.create.topics"] = False

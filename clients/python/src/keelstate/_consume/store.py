@@ -39,8 +39,8 @@ class Store:
     def shards(self) -> list[range]:
         return [range(shard.lo, shard.hi) for shard in self.api.router.topology.layout.spans]
 
-    def spans(self) -> Spans:
-        return run(stored_spans(self.api, self.job.id, self._deadline()))
+    def spans(self, other_job: int = 0) -> Spans:
+        return run(stored_spans(self.api, other_job or self.job.id, self._deadline()))
 
     def declarations(self) -> list[Declaration]:
         request = cluster_pb2.ListStatesRequest(branched=True, jobs_and_timers=True)

@@ -5,6 +5,7 @@ import time
 
 from .._spans import Spans
 from .holding import Holding
+from .neighbours import Sightings, check_neighbours
 from .problems import KafkaAway
 
 _INTERVAL_SECONDS = 0.2
@@ -29,6 +30,7 @@ class Ticks:
         self._holding, self._next = holding, -math.inf
         self._measure, self._commit, self._sign = _Every(1), _Every(1), _Every(20)
         self._forget, self._expire = _Every(5), _Every(5)
+        self._compare, self._sightings = _Every(20), Sightings()
 
     def slack(self) -> float:
         """Return for how long the worker may wait for records. At 0 a tick is due."""
@@ -48,6 +50,8 @@ class Ticks:
             holding.worker.runner.states.clear()  # declarations may have changed
         if 0 in holding.partitions and holding.watermark and self._expire.due():
             holding.store.expire()
+        if holding.options.timers and holding.partitions and self._compare.due():
+            check_neighbours(holding.store, holding.options, stored)
         took = time.monotonic() - begun
         if self._must_yield(stored):
             time.sleep(_INTERVAL_SECONDS)
@@ -71,6 +75,7 @@ class Ticks:
             self._holding.worker.warn("waiting for Kafka", e)
             return
         self._holding.raise_watermark(stored)
+        self._sightings.report_deserted(self._holding, stored)
         self._advance_idle(stored)
         if self._commit.due():
             self._holding.commit()

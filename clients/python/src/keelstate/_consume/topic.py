@@ -137,4 +137,5 @@ class Topic:
     def _explain(self, error: Any) -> Exception:
         if error.code() in _UNKNOWN_TOPIC and not self._seen:
             return Fatal(Error("not_found", f"Kafka has no {self._name!r}; create or correct it", "topic"))
-        return refusal(error) or KafkaAway(f"asking Kafka at {self._settings.brokers}: {error.str()}")
+        return refusal(error) or KafkaAway(
+            f"asking Kafka at {self._settings.brokers}: {error.str()}; if it runs, check brokers and config")

@@ -1,5 +1,6 @@
 """Warnings about what may last."""
 
+import logging
 import math
 import time
 
@@ -19,3 +20,16 @@ class Warner:
         if (now := time.monotonic()) - self._warned.get(text, -math.inf) > _REPEAT_SECONDS:
             self._warned[text] = now
             log.warning("topic %s: %s: %s", self._topic, text, printable(str(cause)))
+
+
+class KafkaLog:
+    """Takes librdkafka's log, which has a line for each failed attempt to connect."""
+
+    def __init__(self, topic: str) -> None:
+        self._warn = Warner(topic)
+
+    def log(self, level: int, template: str, facility: str, *rest: object) -> None:
+        if level < logging.WARNING and facility != "FAIL":
+            log.log(level, template, facility, *rest)
+        elif level >= logging.WARNING:
+            self._warn(f"librdkafka reports {facility}", rest[-1])

@@ -9,8 +9,9 @@ from .._states import K
 from .flights import Flights
 from .handover import acquire, release
 from .holding import STARVING, Holding, Lasting
+from .neighbours import check_neighbours
 from .options import Options
-from .problems import Again, Fatal, Interrupted, Resharded, refused
+from .problems import Again, Fatal, FurtherBack, Interrupted, Resharded, refused
 from .records import apply, poll
 from .runner import Runner
 from .settings import Settings
@@ -27,21 +28,24 @@ _FIRST_BACKOFF_SECONDS, _MAX_BACKOFF_SECONDS = 0.02, 2.0
 def work(keyspace: Keyspace[K], options: Options, settings: Settings, stop: Stop) -> None:
     """An exception that can come at any point, such as SystemExit, ends it without another write."""
     warn = Warner(options.topic)
-    if (store := _open(keyspace, options.group, stop, warn)) is None:
+    if (store := _open(keyspace, options, stop, warn)) is None:
         return
     with (stop.on_interrupt(), closing(Topic(options.topic, settings)) as topic,
           closing(Runner(store, {timers.state.id for timers in options.timers}, warn)) as runner):
         _Loop(Lasting(options, store, topic, runner, warn), stop).run()
 
 
-def _open(keyspace: Keyspace[K], group: str, stop: Stop, warn: Warner) -> Store | None:
+def _open(keyspace: Keyspace[K], options: Options, stop: Stop, warn: Warner) -> Store | None:
     """Wait for the cluster, whatever timeout the client has."""
     backoff = _FIRST_BACKOFF_SECONDS
     while not stop.requested:
         try:
-            return Store(keyspace.job(group), stop)
+            store = Store(keyspace.job(options.group), stop)
+            check_neighbours(store, options, store.spans())
+            return store
         except Error as e:
             if refused(e) or keyspace._api.connection.closing:
+                e.add_note(f"The job has the name of the group, {options.group!r}.")
                 raise
             warn("the worker waits for the cluster", e)
             stop.pause(backoff := min(2 * backoff, _MAX_BACKOFF_SECONDS))
@@ -83,8 +87,9 @@ class _Loop:
         """Return the error if it stops the worker. After any other, start from what is stored."""
         worker = self._worker
         if refused(error) or worker.store.api.connection.closing:
+            error.add_note(f"The job is {worker.store.job.name!r}, with the state id {worker.store.job.id}.")
             return error
-        if not isinstance(error, Resharded):
+        if not isinstance(error, (Resharded, FurtherBack)):
             worker.warn("the worker is interrupted, and will continue from the stored positions", error)
             worker.backoff = min(max(2 * worker.backoff, _FIRST_BACKOFF_SECONDS), _MAX_BACKOFF_SECONDS)
             self._stop.pause(random.uniform(worker.backoff / 2, worker.backoff))
