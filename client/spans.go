@@ -20,6 +20,8 @@ type Span struct {
 	Partition
 	// Source tells apart topics of the same name. If it is empty, the offset holds for any.
 	Source string
+	// Epoch is the leader epoch of the last record before the offset plus 1, or 0 if that is unknown.
+	Epoch uint64
 	// Label names the partition's worker, and is empty if it has none.
 	Label     string
 	Committed time.Time
@@ -34,7 +36,7 @@ func (j *Job) Spans(ctx context.Context) (out []Span, _ error) {
 	for _, t := range stored.Tiles(j.h.client.topo.Load().table.M()) {
 		groups := KeyGroups{Lo: keygroup.Group(t.Lo), Hi: keygroup.Group(t.Hi)}
 		out = append(out, Span{Partition{t.Partition, groups, t.Next, watermarkTime(t.Watermark), t.Idle},
-			t.Source, t.Label, timeOf(t.CommittedMs)})
+			t.Source, t.Epoch, t.Label, timeOf(t.CommittedMs)})
 	}
 	return out, nil
 }
@@ -89,7 +91,7 @@ func (j *Job) spanPartitions(ctx context.Context, groups KeyGroups) (out []Parti
 	return out, err
 }
 
-// ReplaceSpans gives a partition the key groups, offsets, watermarks and sources of other spans, which must cover
+// ReplaceSpans gives a partition the key groups, positions and sources of other spans, which must cover
 // all key groups in order. Without any, it forgets the partition. It changes no state. Stop the job's workers
 // first, and after an error repeat the call before they start.
 func (j *Job) ReplaceSpans(ctx context.Context, partition string, spans ...Span) error {
@@ -131,7 +133,7 @@ func (j *Job) newSpans(ctx context.Context, partition string, spans []Span) (map
 			return nil, invalid("spans", "they must cover each key group once, in order")
 		}
 		to := owner.Span{Partition: partition, Lo: uint32(groups.Lo), Hi: uint32(groups.Hi), Stamp: rand.Uint64() | 1,
-			Next: s.Offset, Watermark: uint64(max(s.Watermark.UnixMilli()+1, 0)), Source: s.Source}
+			Next: s.Offset, Epoch: s.Epoch, Watermark: uint64(max(s.Watermark.UnixMilli()+1, 0)), Source: s.Source}
 		if err := to.Validate(m); err != nil {
 			return nil, asError(err)
 		}

@@ -56,7 +56,8 @@ func (a *app) jobReset() *cobra.Command {
 		Use: "reset KEYSPACE JOB PARTITION --offset N --yes", Args: cobra.ExactArgs(3),
 		Short: "Set the offset at which a job continues in a partition",
 		Long: `reset sets a partition's offset and removes its watermark. Records from the offset
-on are applied even if they have been before, and earlier ones never are.`,
+on are applied even if they have been before, and earlier ones never are. A Kafka
+consumer keeps the watermark if the offset moves forward.`,
 		Example: "  keelctl job reset shop billing orders-3 --offset 0 --yes",
 	}, "resetting", func(ctx context.Context, o partitionEditor, names []string) error {
 		return o.ResetPartition(ctx, names[0], offset)
@@ -78,7 +79,7 @@ func (a *app) partitionEdit(c *cobra.Command, doing string,
 	c.Long += `
 
 It fences the job's workers, which would otherwise store their own offsets again, so
-start them anew afterwards. Stop the workers of a Kafka consumer first. It prints the
+start them anew afterwards. It refuses a Kafka consumer that runs. It prints the
 partitions as they were before.`
 	c.ValidArgsFunction = a.completeStates
 	c.RunE = func(cmd *cobra.Command, args []string) error {
@@ -103,7 +104,11 @@ partitions as they were before.`
 		if err != nil {
 			return perhapsInPart(err)
 		}
-		a.prose("done; the workers are fenced, so start them again. Before, the job had:")
+		if _, consumer := o.(spanEditor); consumer {
+			a.prose("done. Before, the job had:")
+		} else {
+			a.prose("done; the workers are fenced, so start them again. Before, the job had:")
+		}
 		return a.printPartitions(before)
 	}
 	c.Flags().BoolVar(&yes, "yes", false, "do not ask")

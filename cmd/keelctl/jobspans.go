@@ -3,6 +3,9 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
 
 	keel "github.com/keelstate/keelstate/client"
 )
@@ -47,14 +50,28 @@ type partitionEditor interface {
 	ResetPartition(ctx context.Context, partition string, offset uint64) error
 }
 
+// workerSilence is after how long without a write a worker that has not let go counts as dead.
+const workerSilence = time.Minute
+
+// editorOf refuses a consumer that runs, because its workers would go on from each change at once.
 func editorOf(ctx context.Context, job *keel.Job, label string) (partitionEditor, error) {
-	if spans, err := job.Spans(ctx); err != nil || len(spans) > 0 {
-		return spanEditor{job}, err
+	spans, err := job.Spans(ctx)
+	if err == nil && len(spans) == 0 {
+		return job.Acquire(ctx, keel.KeyGroups{}, label)
 	}
-	return job.Acquire(ctx, keel.KeyGroups{}, label)
+	for _, s := range spans {
+		if s.Label != "" && time.Since(s.Committed) < workerSilence {
+			return nil, keel.NewError(keel.ErrConflict, keel.OutcomeNotApplied, "JOB", fmt.Sprintf("the worker %q "+
+				"reads %q; stop the job's workers, and wait a minute if one was killed", s.Label, s.Name))
+		}
+	}
+	return spanEditor{job, spans}, err
 }
 
-type spanEditor struct{ *keel.Job }
+type spanEditor struct {
+	*keel.Job
+	before []keel.Span
+}
 
 func (e spanEditor) ForgetPartitions(ctx context.Context, partitions ...string) (err error) {
 	for i := 0; i < len(partitions) && err == nil; i++ {
@@ -63,6 +80,13 @@ func (e spanEditor) ForgetPartitions(ctx context.Context, partitions ...string) 
 	return err
 }
 
+// ResetPartition keeps the watermark if it only skips records, so that timers which are due still fire.
 func (e spanEditor) ResetPartition(ctx context.Context, partition string, offset uint64) error {
-	return e.ReplaceSpans(ctx, partition, keel.Span{Partition: keel.Partition{Offset: offset}})
+	var watermark time.Time
+	spans := slices.DeleteFunc(slices.Clone(e.before), func(s keel.Span) bool { return s.Name != partition })
+	if len(spans) > 0 && !slices.ContainsFunc(spans, func(s keel.Span) bool { return s.Offset >= offset }) {
+		byWatermark := func(a, b keel.Span) int { return a.Watermark.Compare(b.Watermark) }
+		watermark = slices.MinFunc(spans, byWatermark).Watermark
+	}
+	return e.ReplaceSpans(ctx, partition, keel.Span{Partition: keel.Partition{Offset: offset, Watermark: watermark}})
 }

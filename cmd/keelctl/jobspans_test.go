@@ -14,7 +14,7 @@ func TestOffsetsOfAConsumerAreShownExportedResetAndForgotten(t *testing.T) {
 	job, err := keel.DeclareJob(t.Context(), b.client.Keyspace("k", keel.String.Type()), "billing")
 	b.check(err)
 	span := func(groups keel.KeyGroups, offset uint64) keel.Span {
-		return keel.Span{Source: "id",
+		return keel.Span{Source: "id", Epoch: 3,
 			Partition: keel.Partition{KeyGroups: groups, Offset: offset, Watermark: time.Unix(60, 0)}}
 	}
 	b.check(job.ReplaceSpans(t.Context(), "t-0",
@@ -34,6 +34,9 @@ func TestOffsetsOfAConsumerAreShownExportedResetAndForgotten(t *testing.T) {
 	b.expect(strings.Replace(file, `"lo":64`, `"lo":65`, 1), "import - gap", exitFailed, "line 2")
 	b.expect(strings.ReplaceAll(file, "128", "256"), "import - more", exitRefused, "differ among the 256")
 
+	marks := b.column("watermark", "job partitions k billing")
+	b.do("job reset k billing t-0 --offset 10 --yes")
+	b.same(b.column("watermark", "job partitions k billing"), marks)
 	b.do("job reset k billing t-0 --offset 2 --yes", "job forget k billing t-1 --yes")
 	b.same(b.column("offset", "job partitions k billing --key-groups 64:128"), "2")
 	b.expect(file, "import -", exitRefused, "it has run here")

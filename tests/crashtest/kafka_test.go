@@ -132,6 +132,10 @@ func (j *kafkaJob) check(want map[any][]string) {
 	if out, err := j.c.ctl("job", "list", j.name, "-o", "jsonl"); !bytes.Contains(out, []byte(`"running":true`)) {
 		t.Errorf("job list: %s, %v", out, err)
 	}
+	out, err := j.c.ctl("job", "forget", j.name, j.name, j.name+"-0", "--yes")
+	if err == nil || !strings.Contains(fmt.Sprint(string(out), err), "stop the job's workers") {
+		t.Errorf("job forget: %s, %v", out, err)
+	}
 	t.Logf("ok: %s has the %d daily windows of %d airports, each once, and no lag", j.name, windows, len(want))
 }
 

@@ -20,6 +20,7 @@ type spanHeading struct {
 	// WatermarkMs is 0 if there is none.
 	WatermarkMs int64  `json:"watermarkMs,omitempty"`
 	Source      string `json:"source,omitempty"`
+	Epoch       uint64 `json:"epoch,omitempty"`
 }
 
 // spanHeadings has a job's spans by partition. Neighbours differ.
@@ -28,10 +29,11 @@ type spanHeadings map[string][]spanHeading
 func spanHeadingsOf(spans []keel.Span) spanHeadings {
 	out := spanHeadings{}
 	for _, s := range spans {
-		h := spanHeading{s.KeyGroups.Lo, s.KeyGroups.Hi, s.Offset, max(s.Watermark.UnixMilli(), 0), s.Source}
+		h := spanHeading{s.KeyGroups.Lo, s.KeyGroups.Hi, s.Offset, max(s.Watermark.UnixMilli(), 0), s.Source, s.Epoch}
 		if before := out[s.Name]; len(before) > 0 {
 			if last := &before[len(before)-1]; last.Offset == h.Offset && last.Source == h.Source {
 				last.Hi, last.WatermarkMs = h.Hi, min(last.WatermarkMs, h.WatermarkMs)
+				last.Epoch = max(last.Epoch, h.Epoch)
 				continue
 			}
 		}
@@ -137,7 +139,7 @@ func (im *Importer) writeSpans(ctx context.Context, j *pendingJob) error {
 		spans := make([]keel.Span, len(headings))
 		for i, h := range headings {
 			spans[i].KeyGroups = keel.KeyGroups{Lo: h.Lo, Hi: h.Hi}
-			spans[i].Offset, spans[i].Source = h.Offset, h.Source
+			spans[i].Offset, spans[i].Source, spans[i].Epoch = h.Offset, h.Source, h.Epoch
 			if h.WatermarkMs > 0 {
 				spans[i].Watermark = time.UnixMilli(h.WatermarkMs)
 			}

@@ -71,7 +71,8 @@ func (s source) Spans(ctx context.Context, d keel.Declaration) (out []keel.Span,
 	}
 	stored, err := s.r.Spans(engine.FamilyID(d.ID))
 	for _, t := range stored.Tiles(keyGroups) {
-		out = append(out, keel.Span{Source: t.Source, Partition: keel.Partition{Name: t.Partition, Offset: t.Next,
+		out = append(out, keel.Span{Source: t.Source, Epoch: t.Epoch, Partition: keel.Partition{
+			Name: t.Partition, Offset: t.Next,
 			KeyGroups: keel.KeyGroups{Lo: keygroup.Group(t.Lo), Hi: keygroup.Group(t.Hi)},
 			Watermark: time.UnixMilli(int64(t.Watermark) - 1)}})
 	}
