@@ -81,7 +81,12 @@ func (b *Broker) Restart(ctx context.Context) (err error) {
 	if b.Process, err = procs.StartLogged(exec.Command(b.command[0], b.command[1:]...), b.log); err != nil {
 		return err
 	}
-	return b.WaitListening(ctx, b.Address)
+	for range 3 { // on a busy machine, the JVM can need more than one wait's minute
+		if err = b.WaitListening(ctx, b.Address); !errors.Is(err, context.DeadlineExceeded) {
+			break
+		}
+	}
+	return err
 }
 
 // Close kills the broker.

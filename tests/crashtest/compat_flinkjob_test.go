@@ -189,6 +189,7 @@ func (j *flinkJob) checkpoint() string {
 	return strings.TrimPrefix(j.do("checkpoint")[0], "file:")
 }
 
+// savepoint takes one of the format CANONICAL or NATIVE, and returns its directory.
 func (j *flinkJob) savepoint(format string) string {
 	j.t.Helper()
 	return strings.TrimPrefix(j.do("savepoint", format, "file://"+filepath.Join(j.node.root(), "flink"))[0], "file:")
@@ -203,7 +204,6 @@ func nodeForFlink(t *testing.T, r release) operator {
 	return o
 }
 
-// This is TestRecordBaseline for the files of the Java client and the Flink backend.
 // expectState reads every state of every key, which must be as the rounds from 1 have left it.
 func (j *flinkJob) expectState(rounds int) {
 	j.t.Helper()

@@ -18,7 +18,7 @@ func builtJar(b compat.Baseline) string {
 	return "../../.deps/baseline-" + b.Commit + "/bin/keelstate-flink.jar"
 }
 
-// savepoint takes one of the format CANONICAL or NATIVE, and returns its directory.
+// This is TestRecordBaseline for the files of the Java client and the Flink backend.
 func TestRecordBaselineJava(t *testing.T) {
 	compat.EachWithJava(t, func(t *testing.T, b compat.Baseline) {
 		b.Check(t, "flink-settings.txt", settingFacts(t, builtJar(b)))
