@@ -13,7 +13,7 @@ import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.extension.ExtendWith;
 
 @Tag("slow")
-@ExtendWith(ParameterizedTestExtension.class)
+@ExtendWith({ParameterizedTestExtension.class, TtlSwitches.class})
 class MigrationSuiteTest extends StateBackendMigrationTestBase<KeelstateStateBackend> {
     @Parameter
     CacheMode mode;

@@ -8,8 +8,10 @@ import org.apache.flink.runtime.state.ttl.StateBackendTestContext;
 import org.apache.flink.runtime.state.ttl.TtlStateTestBase;
 import org.apache.flink.runtime.state.ttl.TtlTimeProvider;
 import org.junit.jupiter.api.Tag;
+import org.junit.jupiter.api.extension.ExtendWith;
 
 @Tag("slow")
+@ExtendWith(TtlSwitches.class)
 class TtlSuiteTest extends TtlStateTestBase {
     @Override
     protected StateBackendTestContext createStateBackendTestContext(TtlTimeProvider clock) {
