@@ -30,6 +30,8 @@
         <scala-bridge.version>2.1.0</scala-bridge.version>
         <!-- It only writes snapshots for tests. That of 2.2 also runs on 2.1. -->
         <forst.version>2.2.0</forst.version>
+        <!-- The SQL tests on 2.1 take this module from 2.2 too. -->
+        <test-connector.version>${forst.version}</test-connector.version>
         <mockito.version>5.15.2</mockito.version>
         <slf4j.version>1.7.36</slf4j.version>
     </properties>

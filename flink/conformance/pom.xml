@@ -54,8 +54,14 @@
         <dependency>
             <groupId>org.apache.flink</groupId>
             <artifactId>flink-test-utils-connector</artifactId>
-            <version>${flink.version}</version>
+            <version>${test-connector.version}</version>
             <scope>test</scope>
+            <exclusions>
+                <exclusion>
+                    <groupId>org.apache.flink</groupId>
+                    <artifactId>flink-core</artifactId>
+                </exclusion>
+            </exclusions>
         </dependency>
         <dependency>
             <groupId>org.apache.flink</groupId>

@@ -16,6 +16,7 @@ import java.util.stream.StreamSupport;
 import org.apache.flink.api.common.state.v2.StateFuture;
 import org.apache.flink.core.state.StateFutureUtils;
 import org.apache.flink.runtime.state.VoidNamespace;
+import org.apache.flink.runtime.util.EnvironmentInformation;
 import org.apache.flink.streaming.api.operators.InternalTimer;
 import org.apache.flink.streaming.api.operators.InternalTimerService;
 import org.apache.flink.streaming.api.operators.Triggerable;
@@ -227,9 +228,10 @@ final class Interpreter implements Triggerable<String, VoidNamespace> {
             return seen;
         }
 
-        /** Flink's synchronous API refuses null with a TTL. */
+        /** Flink's synchronous API refuses null with a TTL. RocksDB of 2.1.0 passes it to a serializer that does. */
         private long[] nullIfAllowed(Program program, long[] argument) {
-            return stateV2 || program.set() != States.WITH_TTL ? null : argument;
+            boolean refused = !stateV2 && program.set() == States.WITH_TTL;
+            return refused || EnvironmentInformation.getVersion().equals("2.1.0") ? argument : null;
         }
 
         /** Now and then they fill more than one page of an iterator. */
