@@ -298,6 +298,9 @@ flink-test: deps flink-tools flink-jars ## the backend in real Flink processes, 
 flink-jar: java-tools ## build the Flink state backend for FLINK=, in flink/backend/target
 	@build/flink-jar.sh $(FLINK:2.3=2.2)
 
+# With 2.3, the stage java-slow does not build the shipped jar, which the later stages run.
+test-slow: $(if $(filter 2.3,$(FLINK)),flink-jar)
+
 flink-jars: java-tools ## build it for every release of Flink
 	@build/flink-jar.sh 1.20 2.1 2.2
 
