@@ -31,6 +31,8 @@ func TestOffsetsOfAConsumerAreShownExportedResetAndForgotten(t *testing.T) {
 		b.expect(file, "import - copy", exitDone, "")
 	}
 	b.same(b.do("export copy"), strings.ReplaceAll(file, `"keyspace":"k"`, `"keyspace":"copy"`))
+	b.expect(strings.Replace(file, `"billing"`, `"staging"`, 1), "import - renamed", exitDone, "")
+	b.same(b.column("offset", "job partitions renamed staging"), "7 3")
 	b.expect(strings.Replace(file, `"lo":64`, `"lo":65`, 1), "import - gap", exitFailed, "line 2")
 	b.expect(strings.ReplaceAll(file, "128", "256"), "import - more", exitRefused, "differ among the 256")
 

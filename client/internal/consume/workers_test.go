@@ -186,3 +186,15 @@ func TestWorkerThatKeepsLosingAsksForAPauseUntilItSucceeds(t *testing.T) {
 	k.await("the request ends", false, starved)
 	k.want("count", must(count.Load(t.Context(), "a")).Value, 11)
 }
+
+func TestWorkerDoesNotWaitForAClientThatIsClosed(t *testing.T) {
+	k := newKit(t, 1, cluster.Options{})
+	_, o := k.newWorker(0)
+	o.Job = k.options.Job
+	must(0, k.client.Close(t.Context()))
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	if err := consume.Run(ctx, o); !errors.Is(err, keel.ErrClosed) {
+		t.Errorf("got %v", err)
+	}
+}

@@ -52,12 +52,17 @@ class Workers(KafkaTest):
         self.failure(Error, "fires the timers 'ends'", group="my job", start={}, on_timer=timers)
         self.failure(Problem, "job reset .* 'my job' ", group="my job", start={})
 
-    @mock.patch("keelstate._consume.neighbours._DESERTED_SECONDS", 0)
     def test_a_copy_of_the_job_in_the_same_group_is_reported(self):
+        def held():
+            return len({span.partition for span in self.spans() if span.label})
+
         self.create(2)
-        with self.assertLogs("keelstate", "WARNING") as logs:
-            self.start()
-            self.start(space=self.client.keyspace(self.name + "-copy", STRING))
+        self.start()
+        self.eventually(held, 2)
+        self.start(space=self.client.keyspace(self.name + "-copy", STRING))
+        self.eventually(held, 1)
+        with (self.assertLogs("keelstate", "WARNING") as logs,
+              mock.patch("keelstate._consume.neighbours._DESERTED_SECONDS", 0)):
             until(lambda: "uses the same consumer group" in str(logs.output))
 
     def test_two_workers_share_their_keys(self):
