@@ -26,7 +26,7 @@ import (
 const valueBytes = 100
 
 var (
-	records = flag.Int("records", 1_000_000, "the records of the large topics, which have as many possible keys")
+	records = flag.Int("records", 1_000_000, "the records of the large topics; each topic has as many possible keys")
 	rounds  = flag.Int("rounds", 3, "how often each side is measured")
 	quick   = flag.Bool("quick", false, "measure only the Go consumer and plain batches")
 )
@@ -80,13 +80,14 @@ func run(ctx context.Context) (err error) {
 
 func randomKey(keys int) string { return "key-" + strconv.Itoa(rand.IntN(keys)) }
 
+// fill draws from as many keys as the topic has records, so that the state grows in proportion.
 func (b *bench) fill(ctx context.Context, topic string, partitions int32, n int) (err error) {
 	if b.ends[topic] == 0 {
 		err = b.Create(ctx, topic, partitions)
 	}
 	all, random := make([]*kgo.Record, n), rand.NewChaCha8([32]byte{})
 	for i := range all {
-		key := []byte(randomKey(*records))
+		key := []byte(randomKey(b.ends[topic] + n))
 		all[i] = &kgo.Record{Topic: topic, Partition: broker.Murmur2(key, partitions), Key: key,
 			Value: make([]byte, valueBytes)}
 		_, _ = random.Read(all[i].Value) // it never fails
