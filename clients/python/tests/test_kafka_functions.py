@@ -86,6 +86,18 @@ class Functions(KafkaTest):
         self.assertIn("another thread writes a key", str(logs.output))
         self.assertEqual(self.totals(), {"k": 106})
 
+    def test_a_batch_from_the_thread_of_a_function_is_reported(self):
+        def delegate(record):
+            batch = self.client.batch().add(self.total.set_op("other", 1), self.total.set_op(record.key, 1))
+            self.threads.submit(batch.commit).result()
+
+        self.create()
+        self.produce([("k", 1)])
+        with self.assertLogs("keelstate", "WARNING") as logs:
+            self.start(on_record=delegate)
+            self.eventually(self.offsets, [1])
+        self.assertIn("another thread writes a key", str(logs.output))
+
     def test_a_function_is_not_blamed_for_reads_that_a_writer_came_between(self):
         credit = self.space.value("credit", INT64)
 

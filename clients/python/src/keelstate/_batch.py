@@ -10,7 +10,7 @@ from typing import Self
 from ._api import Api
 from ._era import Era
 from ._errors import Error, OutcomeUnknown, PartlyApplied, from_detail, invalid, kind_of
-from ._intercept import NO_CONDITIONS, Call, announce_write, interceptor
+from ._intercept import NO_CONDITIONS, Call, announce_writes, interceptor
 from ._lane import Write
 from ._operations import Mutations
 from ._parts import Content
@@ -121,6 +121,7 @@ class BatchCore:
     async def _send(self, era: Era, deadline: float) -> Flight:
         if call := interceptor(self._api):
             return self._write_through(call, era)
+        announce_writes(pb.Mutation.FromString(mutation).key for mutation in self._mutations)
         with self._api.connection.eras.writing(era):
             return await self._api.writer.start(await self._content(deadline), era, deadline)
 
@@ -247,9 +248,8 @@ async def commit_one_key(api: Api, mutations: Sequence[pb.Mutation],
     if len({m.key for m in mutations} | {c.key for c in conditions}) != 1:
         raise invalid("a commit has one key, in any states and namespaces; use Client.batch for more",
                       "mutations")
-    for mutation in mutations[:1]:
-        announce_write(mutation.key)
     if not (api.direct or api.writer.busy or interceptor(api)):  # a routed write could overtake open batches
+        announce_writes(mutation.key for mutation in mutations[:1])
         await api.write_routed(mutations, conditions)
         return
     await BatchCore(api).add(*mutations).require(*conditions).atomic()._commit()

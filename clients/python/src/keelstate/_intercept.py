@@ -1,6 +1,6 @@
 """Within the function of a consumer, the handles read and write through its Call. See docs/kafka.md."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, NoReturn, Protocol
 
@@ -54,8 +54,9 @@ def refuse_in_function(api: "Api", remedy: str) -> None:
         call.refuse(remedy)
 
 
-def announce_write(key: bytes) -> None:
-    """Tell the consumers of a write that none of their functions makes."""
+def announce_writes(keys: Iterable[bytes]) -> None:
+    """Tell the consumers of writes that none of their functions makes. Without one, `keys` is not read."""
     if watchers and current.get() is None:
-        for watch in tuple(watchers):
-            watch(key)
+        for key in keys:
+            for watch in tuple(watchers):
+                watch(key)
