@@ -30,8 +30,10 @@ type Consumer[V any] struct {
 	// Options are passed to franz-go, for example for SASL, TLS and the session timeout.
 	Options []kgo.Opt
 	// Start has the offsets at which a job begins in partitions that it has never read. By default that is the oldest.
-	// It must not be nil in a new job whose topic another job of the keyspace has read.
 	Start map[int32]int64
+	// OtherGroups names the keyspace's jobs that read the same topic into other states. A new job refuses to begin
+	// beside any other such job, because after a change of Group it would apply the records again.
+	OtherGroups []string
 
 	// DecodeKey returns a key of the keyspace's type. By default strings, bytes and integers are read as Kafka's
 	// serializers write them.
@@ -133,7 +135,7 @@ func (c *Consumer[V]) run(ctx context.Context) error {
 		return fmt.Errorf("declaring a job with the name of the group %q: %w", c.Group, err)
 	}
 	o := consume.Options{Job: job, Topic: c.Topic, OnProblem: c.OnProblem, Start: c.Start, Lateness: c.Lateness,
-		Idle: cmp.Or(c.Idle, defaultIdle), Interval: interval, Logger: c.Logger}
+		Idle: cmp.Or(c.Idle, defaultIdle), Interval: interval, Logger: c.Logger, OtherGroups: c.OtherGroups}
 	d := decoder[V]{Consumer: c, keyType: job.Declaration().KeyType, needsTime: c.Time != nil}
 	for set, fire := range c.OnTimer {
 		s := consume.TimerSet{Declaration: set.Declaration(), Fire: fire}

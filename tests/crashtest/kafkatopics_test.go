@@ -182,6 +182,10 @@ func (t *topicTrial) retention() {
 	t.produce("2", "3")
 	noError(t.T, t.b.Trim(t.Context(), t.Topic, 3))
 	t.wantStop(kafka.ErrRemoved, "offset 2")
+	t.Group = "renamed"
+	t.wantStop(keel.ErrConflict, "OtherGroups")
+	t.OtherGroups = []string{t.Topic}
+	t.wantStop(kafka.ErrRemoved, "offset 1")
 }
 
 func (t *topicTrial) recreated() {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	keel "github.com/keelstate/keelstate/client"
@@ -49,9 +50,9 @@ func (w *worker) checkNeighbours(ctx context.Context, own owner.Spans) error {
 // clash lets the older job keep a set of timers that two have taken at the same moment.
 func (w *worker) clash(own owner.Spans, other keel.Declaration, others owner.Spans) string {
 	read := func(s owner.Span) bool { return s.Next > 0 && w.isOfTopic(s.Partition) }
-	if len(own) == 0 && w.Start == nil && others.Any(read) {
+	if len(own) == 0 && !slices.Contains(w.OtherGroups, other.Name) && others.Any(read) {
 		return fmt.Sprintf("the job %q has applied the topic %s to this keyspace, and a new group would do that "+
-			"again; keep the group's name, or set Start, which may be empty, if this job has states of its own",
+			"again; keep the group's name, or if this job has states of its own, name that one in OtherGroups",
 			other.Name, w.Topic)
 	}
 	for _, set := range w.Timers {

@@ -18,7 +18,9 @@ func TestSecondJobTakesNeitherTheTopicNorTheTimersOfTheFirstByMistake(t *testing
 	first := k.options
 	k.options.Job = must(keel.DeclareJob(t.Context(), k.space, "my job"))
 	k.wantStop(keel.ErrConflict, `the job "job" has applied the topic t`)
-	k.options.Start = map[int32]int64{}
+	k.options.Start, k.options.OtherGroups = map[int32]int64{0: 0}, []string{"a third"}
+	k.wantStop(keel.ErrConflict, "name that one in OtherGroups")
+	k.options.OtherGroups = []string{"job"}
 	k.wantStop(keel.ErrConflict, `the job "job" fires the timers "ends"`)
 	k.options.Timers = nil
 	k.counting()

@@ -52,6 +52,7 @@ type Options struct {
 	Timers         []TimerSet
 	OnProblem      func(context.Context, *Problem) error
 	Start          map[int32]int64
+	OtherGroups    []string
 	Lateness, Idle time.Duration
 	// Interval is the least time between two looks at watermarks and timers.
 	Interval time.Duration

@@ -49,8 +49,10 @@ class Workers(KafkaTest):
         self.produce([("k", 1), ("k", "bad")])
         self.failure(Problem, "offset 1", on_timer=timers)
         self.failure(Error, "has applied the topic", group="my job")
-        self.failure(Error, "fires the timers 'ends'", group="my job", start={}, on_timer=timers)
-        self.failure(Problem, "job reset .* 'my job' ", group="my job", start={})
+        self.failure(Error, "in other_groups", group="my job", start={0: 0}, other_groups=["a third"])
+        second = {"group": "my job", "other_groups": [self.name]}
+        self.failure(Error, "fires the timers 'ends'", **second, on_timer=timers)
+        self.failure(Problem, "job reset .* 'my job' ", **second)
 
     def test_a_copy_of_the_job_in_the_same_group_is_reported(self):
         def held():

@@ -7,7 +7,7 @@ together with the record's offset. Anything else that it does happens at least o
 import importlib.util
 import inspect
 import reprlib
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from datetime import datetime, timedelta
 from typing import Any, Generic
 
@@ -34,8 +34,9 @@ class Consumer(Generic[K, V]):
     `on_problem` is called at least once for each problem with the input. If it returns, a bad record is
     skipped, and a partition that lacks the job's offset continues at its oldest. It raises to stop.
     `config` has librdkafka's settings, for example for SASL, TLS and the session timeout.
-    `start` has the offsets for partitions that the job has never read. The default is the oldest. It must
-    be given to a new job whose topic another job of the keyspace has read.
+    `start` has the offsets for partitions that the job has never read. The default is the oldest.
+    `other_groups` names the keyspace's jobs that read the same topic into other states. A new job refuses to
+    begin beside any other such job, because after a change of `group` it would apply the records again.
     `decode_key` returns a key of the keyspace's type. By default strings, bytes and integers are read as
     Kafka's serializers write them.
     `decode` gets the bytes of a value, or None for a tombstone. By default those are the record's value.
@@ -50,6 +51,7 @@ class Consumer(Generic[K, V]):
                  on_timer: Mapping[Any, Callable[[Timer[K]], object]] | None = None,
                  on_problem: Callable[[Problem], object] | None = None,
                  config: Mapping[str, Any] | None = None, start: Mapping[int, int] | None = None,
+                 other_groups: Collection[str] = (),
                  decode_key: Callable[[bytes], K] | None = None, decode: Callable[[Any], V] | None = None,
                  time: Callable[[Record[K, V]], datetime] | None = None, lateness: timedelta = timedelta(0),
                  idle: timedelta = timedelta(seconds=10), max_ahead: timedelta = timedelta(days=1)) -> None:
@@ -66,13 +68,15 @@ class Consumer(Generic[K, V]):
                config=config, start=start)
         _check(lambda given: all(type(n) is int and 0 <= n < 1 << 63 for n in (*given, *given.values())),
                "partitions and offsets from 0", start=start or {})
+        _check(lambda names: isinstance(names, Collection) and not isinstance(names, str)
+               and all(isinstance(name, str) for name in names), "a list of names", other_groups=other_groups)
         timers = _timer_sets(keyspace, on_timer or {})
         decoder = Decoder(keyspace._keys, decode_key, decode, time, max_ahead // MILLISECOND,
                           needs_time=time is not None or any(s.in_event_time for s in timers))
         self._keyspace, self._stop = keyspace, Stop()
         self._settings = Settings(brokers, topic, group, config or {})
         self._options = Options(topic, group, decoder, on_record, timers, on_problem,
-                                None if start is None else dict(start), lateness // MILLISECOND,
+                                dict(start or {}), frozenset(other_groups), lateness // MILLISECOND,
                                 idle.total_seconds())
 
     def run(self) -> None:

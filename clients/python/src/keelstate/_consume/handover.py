@@ -52,7 +52,7 @@ def _plan(holding: Holding, number: int, stored: Spans) -> Partition:
     if number >= len(extent.offsets):
         raise Interrupted(f"the group has assigned partition {number}, which the topic does not have")
     has = extent.offsets[number]
-    start = (holding.options.start or {}).get(number, has.start)
+    start = holding.options.start.get(number, has.start)
     if name not in stored and not has.start <= start <= has.stop:
         raise Fatal(invalid(f"{name} has no offset {start}; use one from {has.start} to {has.stop}", "start"))
     tiles, lost = tile(stored.get(name, ()), [s.start for s in holding.shards], holding.store.key_groups)

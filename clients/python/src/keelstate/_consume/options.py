@@ -28,7 +28,8 @@ class Options:
     on_record: Callable[[Record[Any, Any]], object]
     timers: list[TimerSet]
     on_problem: Callable[[Problem], object] | None
-    start: dict[int, int] | None
+    start: dict[int, int]
+    other_groups: frozenset[str]
     lateness_ms: int
     idle_seconds: float
 
