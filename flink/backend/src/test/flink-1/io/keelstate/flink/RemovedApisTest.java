@@ -101,6 +101,13 @@ class RemovedApisTest {
     }
 
     @Test
+    void backendInTheCodeRefusesAnotherValueInTheJob() throws Exception {
+        KeelstateStateBackend backend = backend();
+        config.set(KeelstateOptions.APPLICATION, "other");
+        assertRefused(env -> env.setStateBackend(backend), "application would be ignored");
+    }
+
+    @Test
     void oldKeysInFlinkConfYamlWork() throws Exception {
         String node = LocalCluster.shared().endpoints().get(0);
         Files.write(dir.resolve("flink-conf.yaml"), List.of("state.backend: keelstate",

@@ -1,6 +1,7 @@
 package io.keelstate.flink.internal;
 
 import java.io.IOException;
+import java.util.Map;
 import java.util.Objects;
 import javax.annotation.Nullable;
 import org.apache.flink.configuration.CheckpointingOptions;
@@ -31,11 +32,12 @@ final class HiddenSettings {
     /** @param known the settings that the backend has */
     static void refuse(Environment task, Configuration known) throws IOException {
         Configuration job = task.getJobConfiguration();
-        for (String key : Settings.optionsOf(job).keySet()) {
-            if (!known.containsKey(key)) {
+        Map<String, String> values = known.toMap();
+        Settings.optionsOf(job).toMap().forEach((key, value) -> {
+            if (!value.equals(values.get(key)) && !(values.containsKey(key) && isInherited(task, key, value))) {
                 throw ignored(key);
             }
-        }
+        });
         String savepoints = job.get(CheckpointingOptions.SAVEPOINT_DIRECTORY);
         ClassLoader classLoader = task.getUserCodeClassLoader().asClassLoader();
         StreamConfig code = new StreamConfig(task.getTaskConfiguration());
@@ -56,6 +58,11 @@ final class HiddenSettings {
                     + ", because it takes the checkpoint storage from the configuration. " + remedy(wanted)
                     + (backendInCode ? " " + IN_CODE : ""));
         }
+    }
+
+    /** Flink's client copies the cluster's settings into a job's, and the job's code may override those. */
+    private static boolean isInherited(Environment task, String key, String value) {
+        return value.equals(Settings.optionsOf(task.getTaskManagerInfo().getConfiguration()).toMap().get(key));
     }
 
     private static IllegalConfigurationException ignored(String key) {
