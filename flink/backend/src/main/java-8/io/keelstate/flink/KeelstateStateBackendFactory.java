@@ -12,6 +12,6 @@ public class KeelstateStateBackendFactory implements StateBackendFactory<StateBa
     public StateBackend createFromConfig(ReadableConfig config, ClassLoader classLoader) {
         JavaCheck.run();
         JarCheck.run(); // before any class is loaded that uses Flink's internal interfaces
-        return new KeelstateStateBackend().configure(config, classLoader);
+        return new KeelstateStateBackend().configure(config, classLoader).complete();
     }
 }

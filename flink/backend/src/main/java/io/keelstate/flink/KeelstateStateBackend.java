@@ -12,6 +12,7 @@ import java.io.IOException;
 import javax.annotation.Nullable;
 import org.apache.flink.api.common.JobID;
 import org.apache.flink.configuration.Configuration;
+import org.apache.flink.configuration.IllegalConfigurationException;
 import org.apache.flink.configuration.ReadableConfig;
 import org.apache.flink.core.execution.SavepointFormatType;
 import org.apache.flink.runtime.state.AbstractKeyedStateBackend;
@@ -68,10 +69,15 @@ public final class KeelstateStateBackend extends BackendBase
         JarCheck.run(); // a backend that a job has set in its code arrives here without the factory
         KeelstateStateBackend configured = new KeelstateStateBackend(this, config, classLoader);
         Policy.of(configured.flinkOptions); // it refuses bad settings
-        // The JobManager comes here too, and so learns where to release the job's marks.
-        Settings settings = Settings.of(configured.options);
+        // Flink adds the cluster's settings later to a backend that a job has configured in its code.
+        return configured.options.contains(KeelstateOptions.ENDPOINTS) ? configured.complete() : configured;
+    }
+
+    /** Checks the settings. The JobManager comes here too, and so learns where to release the job's marks. */
+    KeelstateStateBackend complete() {
+        Settings settings = Settings.of(options);
         Homes.remember(settings.target(), settings.keyspace());
-        return configured;
+        return this;
     }
 
     @Override
@@ -81,6 +87,11 @@ public final class KeelstateStateBackend extends BackendBase
 
     @Override
     public CheckpointStorageAccess createCheckpointStorage(JobID job) throws IOException {
+        if (!options.contains(KeelstateOptions.ENDPOINTS)) {
+            throw new IllegalConfigurationException("A backend that is created in a job's code does not get the job's "
+                    + "settings, such as those from -D. Put " + KeelstateOptions.ENDPOINTS.key()
+                    + " into the configuration of the Flink cluster, or pass it to the backend's configure().");
+        }
         return new ResumingStorage(configuredStorage().createCheckpointStorage(job), job, Settings.of(options),
                 Policy.of(flinkOptions));
     }

@@ -9,12 +9,14 @@ import java.nio.file.Path;
 import java.util.List;
 import java.util.Map;
 import java.util.function.Consumer;
+import org.apache.flink.api.common.JobID;
 import org.apache.flink.configuration.CheckpointingOptions;
 import org.apache.flink.configuration.Configuration;
 import org.apache.flink.configuration.GlobalConfiguration;
 import org.apache.flink.configuration.RestartStrategyOptions;
 import org.apache.flink.configuration.StateBackendOptions;
 import org.apache.flink.core.execution.RecoveryClaimMode;
+import org.apache.flink.runtime.minicluster.MiniCluster;
 import org.apache.flink.runtime.state.storage.FileSystemCheckpointStorage;
 import org.apache.flink.runtime.state.storage.JobManagerCheckpointStorage;
 import org.apache.flink.streaming.api.environment.StreamExecutionEnvironment;
@@ -38,10 +40,14 @@ class RemovedApisTest {
     }
 
     private Job job(Consumer<StreamExecutionEnvironment> code) throws Exception {
-        return new Job(config, 1, in -> {
+        return new Job(config, 1, counting(code));
+    }
+
+    private static Job.Pipeline counting(Consumer<StreamExecutionEnvironment> code) {
+        return in -> {
             code.accept(in.getExecutionEnvironment());
             return Counting.PIPELINE.apply(in);
-        });
+        };
     }
 
     private void assertRefused(Consumer<StreamExecutionEnvironment> code, String remedy) throws Exception {
@@ -104,7 +110,35 @@ class RemovedApisTest {
     void backendInTheCodeRefusesAnotherValueInTheJob() throws Exception {
         KeelstateStateBackend backend = backend();
         config.set(KeelstateOptions.APPLICATION, "other");
-        assertRefused(env -> env.setStateBackend(backend), "application would be ignored");
+        assertRefused(env -> env.setStateBackend(backend), "application would be ignored: it is other");
+    }
+
+    @Test
+    @SuppressWarnings("try") // MiniCluster.close may be interrupted
+    void backendInTheCodeAddsToTheSettingsOfTheClusterAndOverridesThem() throws Exception {
+        config.set(CheckpointingOptions.SAVEPOINT_DIRECTORY, dir.toUri().toString());
+        Configuration own = new Configuration().set(CheckpointingOptions.CHECKPOINTS_DIRECTORY, elsewhere)
+                .set(CheckpointingOptions.SAVEPOINT_DIRECTORY, elsewhere)
+                .set(KeelstateOptions.APPLICATION, config.get(KeelstateOptions.APPLICATION) + "-own");
+        KeelstateStateBackend backend = new KeelstateStateBackend().configure(own, getClass().getClassLoader());
+        try (MiniCluster flink = Job.startFlink(MiniCluster.HaServices.CONFIGURED, config.clone());
+                Job job = new Job(flink, config, 1, counting(env -> env.setStateBackend(backend)))) {
+            assertThat(job.emit(20).checkpoint()).startsWith(elsewhere);
+            config.addAll(own);
+            assertThat(new Stored(config).marks()).isNotEmpty();
+            Counting.finish(job, 40);
+        }
+    }
+
+    @Test
+    void backendInTheCodeTakesTheSettingsOfTheEnvironment() throws Exception {
+        assertCheckpointsElsewhere(env -> {
+            env.getCheckpointConfig().setCheckpointStorage(elsewhere);
+            env.setStateBackend(
+                    new KeelstateStateBackend().configure(env.getConfiguration(), getClass().getClassLoader()));
+        });
+        assertThatThrownBy(() -> new KeelstateStateBackend().createCheckpointStorage(new JobID()))
+                .hasMessageContaining("such as those from -D");
     }
 
     @Test

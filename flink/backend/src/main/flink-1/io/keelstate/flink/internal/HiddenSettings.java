@@ -5,6 +5,7 @@ import java.util.Map;
 import java.util.Objects;
 import javax.annotation.Nullable;
 import org.apache.flink.configuration.CheckpointingOptions;
+import org.apache.flink.configuration.ConfigOption;
 import org.apache.flink.configuration.Configuration;
 import org.apache.flink.configuration.IllegalConfigurationException;
 import org.apache.flink.core.fs.Path;
@@ -24,27 +25,35 @@ import org.apache.flink.util.DynamicCodeLoadingException;
  * both sides.
  */
 final class HiddenSettings {
+    private static final ConfigOption<String> SAVEPOINTS = CheckpointingOptions.SAVEPOINT_DIRECTORY;
     private static final String IN_CODE = "Flink does not pass a job's settings to a backend from env.setStateBackend. "
-            + "Remove that call and set state.backend.type: keelstate, or pass them to the backend's configure().";
+            + "Remove that call and set state.backend.type: keelstate, or make it the job's last setting and pass "
+            + "env.getConfiguration() to the backend's configure().";
 
     private HiddenSettings() {}
 
-    /** @param known the settings that the backend has */
+    /**
+     * Flink's client copies the cluster's settings into a job's. So what equals those is not the job's wish, and its
+     * code may override it.
+     *
+     * @param known the settings that the backend has
+     */
     static void refuse(Environment task, Configuration known) throws IOException {
         Configuration job = task.getJobConfiguration();
+        Configuration cluster = task.getTaskManagerInfo().getConfiguration();
         Map<String, String> values = known.toMap();
         Settings.optionsOf(job).toMap().forEach((key, value) -> {
-            if (!value.equals(values.get(key)) && !(values.containsKey(key) && isInherited(task, key, value))) {
-                throw ignored(key);
+            if (!value.equals(values.get(key)) && !value.equals(Settings.optionsOf(cluster).toMap().get(key))) {
+                throw ignored(key, value, values.get(key));
             }
         });
-        String savepoints = job.get(CheckpointingOptions.SAVEPOINT_DIRECTORY);
         ClassLoader classLoader = task.getUserCodeClassLoader().asClassLoader();
         StreamConfig code = new StreamConfig(task.getTaskConfiguration());
         boolean backendInCode = code.getStateBackend(classLoader) != null;
-        if (backendInCode && savepoints != null
-                && !savepoints.equals(known.get(CheckpointingOptions.SAVEPOINT_DIRECTORY))) {
-            throw ignored(CheckpointingOptions.SAVEPOINT_DIRECTORY.key());
+        String savepoints = job.get(SAVEPOINTS);
+        if (backendInCode && savepoints != null && !savepoints.equals(known.get(SAVEPOINTS))
+                && !savepoints.equals(cluster.get(SAVEPOINTS))) {
+            throw ignored(SAVEPOINTS.key(), savepoints, known.get(SAVEPOINTS));
         }
         CheckpointStorage storageInCode = code.getCheckpointStorage(classLoader);
         if (storageInCode == null && !backendInCode) {
@@ -52,7 +61,7 @@ final class HiddenSettings {
         }
         CheckpointStorage wanted = load(storageInCode, job, known, classLoader);
         CheckpointStorage used = load(null, known, known, classLoader);
-        if (!serves(used, wanted)) {
+        if (!serves(used, wanted) && !(backendInCode && serves(load(null, cluster, cluster, classLoader), wanted))) {
             throw new IllegalConfigurationException("The job asks for checkpoints in " + describe(wanted)
                     + ", but with the Keelstate state backend they would go to " + describe(used)
                     + ", because it takes the checkpoint storage from the configuration. " + remedy(wanted)
@@ -60,13 +69,9 @@ final class HiddenSettings {
         }
     }
 
-    /** Flink's client copies the cluster's settings into a job's, and the job's code may override those. */
-    private static boolean isInherited(Environment task, String key, String value) {
-        return value.equals(Settings.optionsOf(task.getTaskManagerInfo().getConfiguration()).toMap().get(key));
-    }
-
-    private static IllegalConfigurationException ignored(String key) {
-        return new IllegalConfigurationException("The job's " + key + " would be ignored. " + IN_CODE);
+    private static IllegalConfigurationException ignored(String key, String wanted, @Nullable String used) {
+        return new IllegalConfigurationException("The job's " + key + " would be ignored: it is " + wanted
+                + ", and the backend has " + Objects.toString(used, "the default") + ". " + IN_CODE);
     }
 
     private static CheckpointStorage load(@Nullable CheckpointStorage inCode, Configuration job, Configuration rest,

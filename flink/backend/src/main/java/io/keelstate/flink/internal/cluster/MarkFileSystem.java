@@ -87,13 +87,14 @@ public final class MarkFileSystem extends FileSystemBase {
     }
 
     private static IOException noFile(Path path) {
+        String inCode = " On Flink 1.20, also remove any call of env.setStateBackend.";
         if (path.getPath().startsWith("/resume/")) {
             return new IOException(path + " is a resume point in a Keelstate cluster and is no file. "
-                    + "Start the job with state.backend.type: keelstate.");
+                    + "Start the job with state.backend.type: keelstate." + inCode);
         }
         return new IOException(path + " names a mark in a Keelstate cluster and is no file. Restore this checkpoint with "
                 + "state.backend.type: keelstate, and take a savepoint to change the backend. "
-                + "With State V2, it must be of --type native.");
+                + "With State V2, it must be of --type native." + inCode);
     }
 
     @Override
