@@ -1,6 +1,7 @@
 package io.keelstate.flink;
 
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import io.keelstate.client.Holder;
 import io.keelstate.client.testing.LocalCluster;
@@ -14,6 +15,7 @@ import org.apache.flink.configuration.StateBackendOptions;
 import org.apache.flink.core.execution.RecoveryClaimMode;
 import org.apache.flink.core.execution.SavepointFormatType;
 import org.apache.flink.runtime.minicluster.MiniCluster;
+import org.apache.flink.runtime.util.EnvironmentInformation;
 import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
@@ -108,6 +110,13 @@ class JobRecoveryTest {
                 new Leg("hashmap", Release.COUNTING, SavepointFormatType.NATIVE),
                 new Leg("keelstate", Release.COUNTING, SavepointFormatType.NATIVE))) {
             try (Job job = new Job(config.set(StateBackendOptions.STATE_BACKEND, leg.backend), 1 + (int) limit / 30 % 3, leg.pipeline)) {
+                // The heap backend ignores the TTL of State V2, and before Flink 2.2 it cannot take one off a state.
+                if (leg.backend.equals("hashmap") && leg.pipeline == Release.COUNTING
+                        && EnvironmentInformation.getVersion().startsWith("2.1.")) {
+                    long more = limit + 30;
+                    assertThatThrownBy(() -> job.finish(more)).hasStackTraceContaining("need ttl state migration");
+                    continue;
+                }
                 limit += 30;
                 config = Job.from(job.emit(limit).stopWithSavepoint(dir, leg.format), RecoveryClaimMode.NO_CLAIM, config);
             }
