@@ -28,8 +28,8 @@ def check_neighbours(store: Store, options: Options, own: Spans) -> None:
         read = any(span.next and options.is_of_topic(span.partition) for span in chain(*others.values()))
         if read and not own and other.name not in options.other_groups:
             raise Error("conflict", f"the job {other.name!r} has applied the topic {options.topic} to this "
-                        "keyspace, and a new group would do that again; keep the group's name, or if this job "
-                        "has states of its own, name that one in other_groups", job.name)
+                        "keyspace, and a new group would do that again; keep the group's name, or if this "
+                        "job has states of its own, name that one in other_groups", job.name)
         for state in (timers.state for timers in options.timers):
             if _fires(others, state.id) and (not _fires(own, state.id) or other.id < job.id):
                 raise Error("conflict", f"the job {other.name!r} fires the timers {state.name!r}; give this "
