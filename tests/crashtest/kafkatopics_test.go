@@ -184,8 +184,9 @@ func (t *topicTrial) retention() {
 	t.wantStop(kafka.ErrRemoved, "offset 2")
 	t.Group = "renamed"
 	t.wantStop(keel.ErrConflict, "OtherGroups")
-	t.OtherGroups = []string{t.Topic}
-	t.wantStop(kafka.ErrRemoved, "offset 1")
+	t.OtherGroups, t.Start = []string{t.Topic}, nil
+	t.start()
+	t.await(4, "[1 3]")
 }
 
 func (t *topicTrial) recreated() {
