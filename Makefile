@@ -183,12 +183,23 @@ crash: deps ## tests that crash or kill what they test
 	@build/deps.sh chromium-driver
 	@$(runtests) -stages crash
 
-rescale: ## 3, 5, 4 and 3 real nodes with splits, merges, moves and kills, checked
-	@build/deps.sh rocksdb-tools
-	$(GO) test ./tests/crashtest -run TestCrashWhileRescaling -count=1 -timeout 30m -v -long
+# Settings of the chaos harness that need no root. Each run leaves its folder, jepsen-SEED.
+rootless_run = $(jepsen_run) --net loopback --disk plain --rate 30 --keys 16 --batch 6 --clients 2 --workers 3 \
+  --workloads register,counter,list,map,bank,session,broadcast,branch,ttl,features,stream,partitions,quota,garbage
+duration_or = $(if $(filter file,$(origin DURATION)),$(1),$(DURATION))
 
-mixed: deps ## most features at once (no branched state or quotas) under rescaling and faults, for 30 minutes
-	$(GO) test ./tests/crashtest -run TestCrashMixed -count=1 -timeout 1h -v -long
+.PHONY: sst-dump
+sst-dump:
+	@build/deps.sh rocksdb-tools
+
+rescale: node keelctl harness sst-dump ## up to five real nodes that rescale beside kills, for 10 minutes
+	@$(rootless_run) --nodes 5 --faults rescale,kill --checkpoints --episode 3m \
+	  --duration $(call duration_or,10m) $(ARGS)
+
+mixed: node keelctl harness sst-dump ## all features under rescaling, kills and rollbacks, 15 minutes on each engine
+	@for engine in mem rocks; do \
+	  $(rootless_run) --engine $$engine --faults rescale,zone,kill,rollback --episode 2m \
+	    --duration $(call duration_or,15m) $(if $(SEED),--out jepsen-$(SEED)-$$engine) $(ARGS) || exit; done
 
 compat test-long: flink-tools flink-jar
 compat: deps ## compatibility with earlier versions, including rolling upgrades under load
@@ -211,7 +222,7 @@ sim: deps ## the cluster in simulated time, an hour for each seed: SEEDS=1-20 KI
 	$(GO) test ./tests/sim -run TestSimulation -count=1 -timeout 0 -v -sim.kind $(KIND) -sim.seeds $(SEEDS) -sim.hours $(HOURS)
 
 soak: node keelctl harness ## the same for 150 minutes (or DURATION=), in long episodes
-	@$(jepsen_run) --duration $(if $(filter file,$(origin DURATION)),150m,$(DURATION)) --episode 3m $(ARGS)
+	@$(jepsen_run) --duration $(call duration_or,150m) --episode 3m $(ARGS)
 
 # Each planted bug is built with an overlay and hunted with the simulation, then
 # with real processes: -by, -only and more in ARGS (jepsen/mutants).

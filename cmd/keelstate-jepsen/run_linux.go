@@ -31,6 +31,7 @@ group and a faulty disk of its own; what cannot be injected here is said and cou
 A run leaves a folder: run.json, the histories, the timeline, metrics, the nodes' logs
 and report.html. After a failure the nodes' data stays too.`,
 		Example: `  keelstate-jepsen run --duration 10m --seed 7
+  keelstate-jepsen run --everything --duration 30m
   keelstate-jepsen run --faults kill,partition,power-loss --workloads register,list
   keelstate-jepsen run --seed 7 --first-episode 12 --duration 1s --out again`,
 		Args: cobra.NoArgs,
@@ -40,6 +41,12 @@ and report.html. After a failure the nodes' data stays too.`,
 			}
 			if err := noZeros(cmd.Flags()); err != nil {
 				return err
+			}
+			if !cmd.Flags().Changed("nodes") { // these defaults depend on the faults and workloads
+				o.Nodes = 0
+			}
+			if !cmd.Flags().Changed("rate") {
+				o.Rate = 0
 			}
 			if out == "" {
 				out = fmt.Sprintf("jepsen-%d", o.Seed)
@@ -61,17 +68,21 @@ and report.html. After a failure the nodes' data stays too.`,
 	f.DurationVar(&o.Duration, "duration", 5*time.Minute, "how long episodes are begun")
 	f.DurationVar(&o.Episode, "episode", 40*time.Second, "how long the faults of an episode last")
 	f.IntVar(&o.First, "first-episode", 1, "number of the first episode, to repeat one")
-	f.IntVar(&o.Nodes, "nodes", 3, "nodes of the cluster")
+	f.IntVar(&o.Nodes, "nodes", 3, "nodes of the cluster; a run that rescales has 4 unless this is given")
 	f.IntVar(&o.Shards, "shards", 2, "shards of the cluster")
 	f.StringVar(&o.Engine, "engine", "", "storage engine of the nodes; empty for their default")
 	f.StringVar(&o.Memory, "memory", "256MiB", "memory budget of each node")
 	f.StringVar(&o.LogSize, "log-size", "2MiB", "size at which the nodes cut their logs; small, so that snapshots are sent")
 	f.StringVar(&net, "net", string(host.NetAuto), "auto, namespaces or loopback")
 	f.StringVar(&disk, "disk", "auto", "auto, plain, fault, ext4 or tmpfs")
-	f.StringSliceVar(&o.Faults, "faults", nil, "kinds or names of faults; all that are possible here if none are given")
+	f.BoolVar(&o.Everything, "everything", false,
+		"also the faults and workloads that otherwise run only when named; implies --checkpoints")
+	f.BoolVar(&o.EachFault, "each-fault", false, "an episode injects each fault once and alone, in place of --episode")
+	f.StringSliceVar(&o.Faults, "faults", nil,
+		"kinds or names of faults; by default all that are possible here, but rescale, zone and rollback")
 	f.StringSliceVar(&o.Without, "without", nil, "kinds or names of faults to leave out")
-	f.StringSliceVar(&o.Workloads, "workloads", nil, "workloads; all but ttl if none are given")
-	f.Float64Var(&o.Rate, "rate", 4000, "operations a second of each workload, at most")
+	f.StringSliceVar(&o.Workloads, "workloads", nil, "workloads; all but ttl and the jobs if none are given")
+	f.Float64Var(&o.Rate, "rate", 4000, "operations a second of each workload, at most; beside jobs 200")
 	f.IntVar(&o.Keys, "keys", 192, "keys that each workload uses at a time")
 	f.IntVar(&o.Batch, "batch", 128, "operations that go in one call at most, each judged by itself; 1 for none")
 	f.IntVar(&o.Clients, "clients", 6, "clients; every second has connections that break")
@@ -128,7 +139,7 @@ func besideUs(o *runner.Options) error {
 // make tools puts it in the tree that has this command in its bin, or in the PATH.
 // That there is none is no mistake; the run says what it leaves out.
 func findStore(o *runner.Options) error {
-	if !o.Checkpoints {
+	if !o.MakesCheckpoints() {
 		return nil
 	}
 	if o.StoreBinary != "" {

@@ -18,7 +18,7 @@ type Mutant struct {
 	UnitPackage, UnitRE string
 	// BySteps, BySim and ByJepsen say which harness can see it.
 	BySteps, BySim, ByJepsen bool
-	// ByMixed says that the mixed workload of tests/crashtest can see it.
+	// ByMixed says that the jobs of the chaos harness can see it.
 	ByMixed bool
 	// Faults are for a real-process run; empty for all.
 	Faults string

@@ -46,6 +46,9 @@ const (
 	KindClock      Kind = "clock"
 )
 
+// KindRollback is a rollback under load. It is in no catalogue, because the workloads take part in it.
+const KindRollback Kind = "rollback"
+
 // ErrNotNow is returned when a fault makes no sense at the moment, for example
 // because no leader is known. Nothing was injected.
 var ErrNotNow = errors.New("not possible now")
@@ -111,6 +114,10 @@ type Env struct {
 	// StopLimit bounds a graceful stop, after which the node is killed; default
 	// 40 s.
 	StopLimit time.Duration
+	// Rescaling adds KindRescale and KindZone to the catalogue.
+	Rescaling bool
+	// Interrupted, if not nil, ends when nobody waits for their operations any more.
+	Interrupted context.Context
 
 	victims []string
 
@@ -142,7 +149,12 @@ func NewEnv(f *host.Fleet, seed uint64) *Env {
 }
 
 // Victims are the nodes whose disks may be damaged.
-func (e *Env) Victims() []string { return slices.Clone(e.victims) }
+func (e *Env) Victims() []string {
+	if e.Rescaling { // any two nodes may come to be the majority of a shard
+		return slices.Clone(e.victims[:min(1, len(e.victims))])
+	}
+	return slices.Clone(e.victims)
+}
 
 // minority is the largest number of nodes that are no majority with one more: f
 // of 2f+1 or 2f+2.
@@ -178,7 +190,7 @@ func (e *Env) victim(rnd *rand.Rand) ([]*host.Node, error) {
 	if len(e.victims) == 0 {
 		return nil, fmt.Errorf("no disk may be damaged in a cluster of %d: %w", len(e.Fleet.Nodes), ErrNotNow)
 	}
-	return []*host.Node{e.Fleet.Node(e.victims[rnd.IntN(len(e.victims))])}, nil
+	return []*host.Node{e.Fleet.Node(e.victims[rnd.IntN(len(e.Victims()))])}, nil
 }
 
 // leader draws the leader of a shard.
@@ -320,13 +332,15 @@ func (f *fault) Inject(ctx context.Context, rnd *rand.Rand) (*Injection, error) 
 }
 
 func allFaults(e *Env) []*fault {
-	return slices.Concat(processFaults(e), networkFaults(e), diskFaults(e), otherFaults(e), storeFaults(e), directoryFaults(e))
+	return slices.Concat(processFaults(e), networkFaults(e), diskFaults(e), otherFaults(e), storeFaults(e),
+		directoryFaults(e), rescaleFaults(e))
 }
 
 // CheckNames says which of some names and kinds no fault has, here or elsewhere,
 // and lists those that there are.
 func CheckNames(e *Env, names []string) error {
-	var kinds, all, wrong []string
+	var all, wrong []string
+	kinds := []string{string(KindRollback)}
 	for _, f := range allFaults(e) {
 		kinds, all = append(kinds, string(f.kind)), append(all, f.name)
 	}
@@ -362,6 +376,9 @@ func Lacks(e *Env, name string) error {
 // and why the others cannot (NE5).
 func Catalogue(e *Env) (faults []Fault, missing []string) {
 	for _, f := range allFaults(e) {
+		if !e.Rescaling && NeedsRescaling(f.name) {
+			continue
+		}
 		if f.lacks != nil {
 			missing = append(missing, fmt.Sprintf("%s: %v", f.name, f.lacks))
 			continue

@@ -26,6 +26,8 @@ type Options struct {
 	// Composed is the share of steps with more than one fault; default 0.3, -1 for
 	// none.
 	Composed float64
+	// EachOnce injects each fault once, alone and in their order. The schedule then ends.
+	EachOnce bool
 	// OnRecord is called when a fault begins (End is zero) and when it has ended.
 	OnRecord func(Record)
 	// Settle is called after each step, for example to wait until the cluster is
@@ -126,7 +128,11 @@ type step struct {
 	hold, gap time.Duration
 }
 
-// plan is the n-th step, by the seed alone (NE2). Kinds are equally likely, and
+// rescaleShare is the share of steps that begin with a rescale operation, if there are any. As one kind among dozens,
+// it would hardly ever meet another.
+const rescaleShare = 0.5
+
+// plan is the n-th step, by the seed alone (NE2). The other kinds are equally likely, and
 // so are the faults of one kind.
 func (s *Scheduler) plan(n int) step {
 	rnd := rand.New(rand.NewPCG(s.opts.Seed, uint64(n)))
@@ -136,9 +142,17 @@ func (s *Scheduler) plan(n int) step {
 		count = 2 + rnd.IntN(s.opts.MaxAtOnce-1)
 	}
 	var p step
-	for _, kind := range shuffled(rnd, s.kinds) {
+	faults, kinds := s.faults, shuffled(rnd, s.kinds)
+	if i := slices.Index(kinds, KindRescale); s.opts.EachOnce {
+		faults = faults[n%len(faults):][:1]
+	} else if i >= 0 {
+		if kinds = slices.Delete(kinds, i, i+1); len(kinds) == 0 || rnd.Float64() < rescaleShare {
+			kinds, count = slices.Insert(kinds, 0, KindRescale), min(count+1, s.opts.MaxAtOnce)
+		}
+	}
+	for _, kind := range kinds {
 		var candidates []Fault
-		for _, f := range s.faults {
+		for _, f := range faults {
 			if f.Kind() == kind && (len(p.draws) == 0 || !f.Alone()) {
 				candidates = append(candidates, f)
 			}
@@ -153,6 +167,9 @@ func (s *Scheduler) plan(n int) step {
 		}
 	}
 	p.healOrder = rnd.Perm(len(p.draws))
+	if p.draws[0].fault.Kind() == KindRescale { // it may need the others healed to finish
+		p.healOrder = append(slices.DeleteFunc(p.healOrder, func(i int) bool { return i == 0 }), 0)
+	}
 	p.hold, p.gap = between(s.opts.MinHold, s.opts.MaxHold), between(s.opts.MinGap, s.opts.MaxGap)
 	if slices.ContainsFunc(p.draws, func(d draw) bool { return d.fault.Halts() }) {
 		p.hold = s.opts.MinHold + (p.hold-s.opts.MinHold)/4
@@ -181,12 +198,16 @@ func (s *Scheduler) Records() []Record {
 	return slices.Clone(s.mu.records)
 }
 
-// Run injects until the context is done, and heals everything before it returns
+// Run injects until the context is done or a guarantee is broken, and heals everything before it returns
 // (NE1). Its error says what the harness could not do; what the product did is for
 // others to judge.
 func (s *Scheduler) Run(ctx context.Context) error {
 	var failed error
-	for n := 0; ctx.Err() == nil; n++ {
+	violated := func(r Record) bool { return r.Violation != "" }
+	for n := 0; ctx.Err() == nil && !slices.ContainsFunc(s.Records(), violated); n++ {
+		if s.opts.EachOnce && n == len(s.faults) {
+			break
+		}
 		p := s.plan(n)
 		s.step(ctx, n, p)
 		if err := s.env.upAll(); err != nil {

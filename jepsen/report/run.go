@@ -56,6 +56,12 @@ func (r *Run) Looked() []string {
 	if r.Options["rollback"] == "true" {
 		looked = append(looked, "rollback")
 	}
+	if r.Options["rescale"] == "true" {
+		looked = append(looked, "files")
+	}
+	if r.Options["jobs"] != "" {
+		looked = append(looked, strings.Split(r.Options["jobs"], ",")...)
+	}
 	return looked
 }
 
@@ -153,7 +159,7 @@ func (r *Run) Judge() {
 	}
 }
 
-// Workloads are the names of those that the run was asked for.
+// Workloads are the names of those that the run was asked for, and that leave a history.
 func (r *Run) Workloads() []string {
 	if r.Options["workloads"] == "" {
 		return nil

@@ -46,8 +46,8 @@ func (r *run) storeFlags() ([]string, error) {
 	if !r.Checkpoints {
 		return nil, nil
 	}
-	flags := []string{"--checkpoint-interval", checkpointInterval.String(), "--checkpoint-retain", strconv.Itoa(checkpointRetain),
-		"--checkpoint-timeout", checkpointTimeout.String()}
+	flags := []string{"--checkpoint-interval", r.slowedByJobs(checkpointInterval).String(),
+		"--checkpoint-retain", strconv.Itoa(checkpointRetain), "--checkpoint-timeout", checkpointTimeout.String()}
 	if r.StoreBinary != "" {
 		return flags, nil
 	}
@@ -78,6 +78,8 @@ func (r *run) storeLacks() error {
 type storeWatch struct {
 	now   func() int64
 	limit time.Duration
+	// pause may be longer than readPause.
+	pause time.Duration
 
 	mu sync.Mutex
 	// store and others are how many faults of the store, and of anything else, are
@@ -179,7 +181,7 @@ const readPause = time.Second
 // have something to hit, and a retained checkpoint is whole whatever happens to
 // nodes. What is found while the store lies does not count.
 func (w *storeWatch) read(ctx context.Context, c checkpointer) {
-	until(ctx, readPause, func() bool {
+	until(ctx, max(readPause, w.pause), func() bool {
 		steps, _ := w.sane(0)
 		n, err := newest(ctx, c)
 		if err != nil {

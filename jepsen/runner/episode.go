@@ -17,6 +17,7 @@ import (
 	keel "github.com/keelstate/keelstate/client"
 	"github.com/keelstate/keelstate/jepsen/check"
 	"github.com/keelstate/keelstate/jepsen/history"
+	"github.com/keelstate/keelstate/jepsen/internal/job"
 	"github.com/keelstate/keelstate/jepsen/nemesis"
 	"github.com/keelstate/keelstate/jepsen/report"
 	"github.com/keelstate/keelstate/jepsen/wire"
@@ -47,6 +48,7 @@ type episode struct {
 	clients   []*keel.Client
 	stores    []workload.Client // of the clients
 	workloads []workload.Workload
+	running   runningJobs
 	rec       *history.Recorder
 	file      *os.File
 	// served is when an operation succeeded last, in the time of the run, wrote when
@@ -66,7 +68,7 @@ type episode struct {
 func (r *run) episode(ctx context.Context, n int) (*report.Episode, error) {
 	e := &episode{run: r, Episode: &report.Episode{Number: n}}
 	if r.Checkpoints {
-		e.watch = &storeWatch{now: r.now, limit: withoutStoreLimit}
+		e.watch = &storeWatch{now: r.now, limit: withoutStoreLimit, pause: r.slowedByJobs(readPause)}
 	}
 	e.Seed, e.style = r.derive(n)
 	e.Style, e.History = e.style.name, filepath.Join(report.EpisodesDir, fmt.Sprintf("%05d.jsonl", n))
@@ -96,6 +98,8 @@ func (e *episode) work(ctx context.Context) error {
 	if err := e.prepare(ctx); err != nil {
 		return fmt.Errorf("preparing: %w", err)
 	}
+	defer func() { e.running.abandon("the episode was interrupted") }()
+	e.startJobs(ctx)
 	e.phase("faults")
 	faults := e.hurt(ctx)
 	e.HealedNs = e.now()
@@ -109,13 +113,26 @@ func (e *episode) work(ctx context.Context) error {
 	e.phase("final reads")
 	e.finalNs = e.now()
 	e.final(ctx)
+	e.running.at(ctx, job.Healed)
+	if e.rescales() {
+		e.phase("files")
+		e.Results = append(e.Results, e.lookAtFiles(ctx))
+	}
+	if e.rollsBackUnderLoad() {
+		e.phase("rollback")
+		e.rolledBack = e.rollBack(ctx)
+	}
+	if len(e.running) > 0 {
+		e.phase("jobs")
+		e.Results = append(e.running.finish(ctx), e.Results...)
+	}
 	if e.Checkpoints {
 		e.phase("checkpoints")
 		e.Results = append(e.Results, lookAtCheckpoints(ctx, e.fleet))
 		e.phase("restore")
 		e.restored = e.restore(ctx)
 	}
-	if e.Rollback {
+	if e.Rollback && e.rolledBack == nil {
 		e.phase("rollback")
 		e.rolledBack = e.rollBack(ctx)
 	}
@@ -164,7 +181,7 @@ func (e *episode) prepare(ctx context.Context) (err error) {
 		}
 		e.stores = append(e.stores, s)
 	}
-	for n, name := range e.Workloads {
+	for n, name := range e.recorded() {
 		w, _ := workload.New(name, workload.Config{Prefix: fmt.Sprintf("e%d", e.Number), Seed: e.Seed + uint64(n), Rate: e.Rate, Keys: e.Keys, Batch: e.Batch, AnyReplica: true, Served: &e.served, Wrote: &e.wrote})
 		// Each workload begins with another client, so that all are used alike.
 		if err := w.Setup(ctx, append(append([]workload.Client(nil), e.stores[n%len(e.stores):]...), e.stores[:n%len(e.stores)]...), e.rec); err != nil {
@@ -191,8 +208,11 @@ func (e *episode) leave() {
 // hurt runs the schedule beside the workloads, and heals. Its results are those
 // of the harness and of the processes.
 func (e *episode) hurt(ctx context.Context) []check.Result {
-	working, cancel := context.WithTimeout(ctx, e.run.Episode)
+	working, cancel := context.WithCancel(ctx)
 	defer cancel()
+	if !e.EachFault || len(e.faults) == 0 {
+		defer time.AfterFunc(e.run.Episode, cancel).Stop()
+	}
 	e.BeginNs = e.now()
 	var wg sync.WaitGroup
 	wg.Go(func() { workload.Drive(working, e.workloads, e.Workers) })
@@ -205,34 +225,53 @@ func (e *episode) hurt(ctx context.Context) []check.Result {
 		wg.Go(func() { e.watch.read(working, e.fleet) })
 	}
 	o := e.style.options
-	o.OnRecord = e.record
-	o.Settle = func(ctx context.Context) error {
-		err := e.clock.settle(ctx, e.fleet.Nodes)
-		e.breathe(ctx)
-		return err
+	if e.EachFault {
+		o = nemesis.Options{Seed: o.Seed, EachOnce: true, MaxHold: 2 * time.Second, MaxGap: 2 * time.Second}
 	}
-	s, err := nemesis.NewScheduler(e.env, faults, o)
-	if err == nil {
-		err = errors.Join(s.Run(working), e.clock.settle(context.WithoutCancel(ctx), e.fleet.Nodes))
-	}
-	if e.fleet.Store != nil {
-		err = errors.Join(err, e.fleet.Store.Err())
+	err := e.inject(working, faults, o, e.breathe)
+	if len(faults) > 0 {
+		cancel()
 	}
 	wg.Wait()
 	err = errors.Join(err, retuneErr)
-	if s != nil {
-		e.count(s.Records())
-	}
 	var results []check.Result
 	switch {
-	case err == nil && len(e.Faults) == 0:
+	case err == nil && len(e.Faults) == 0 && len(faults) > 0:
 		results = append(results, check.Result{Name: "harness", Verdict: check.Unknown, Text: "no fault had an effect: nothing is proved"})
 	case err != nil:
 		// What the harness could not do may hide what the product did.
 		results = append(results, check.Result{Name: "harness", Verdict: check.Unknown, Text: err.Error()})
-		e.healHarder(ctx)
 	}
 	return results
+}
+
+// inject runs a schedule, and heals. rest, if not nil, follows each step. The error is the harness's.
+func (e *episode) inject(ctx context.Context, all []nemesis.Fault, o nemesis.Options,
+	rest func(context.Context)) error {
+	if len(all) == 0 {
+		return nil
+	}
+	o.OnRecord = e.record
+	o.Settle = func(ctx context.Context) error {
+		err := e.clock.settle(ctx, e.fleet.Nodes)
+		if rest != nil {
+			rest(ctx)
+		}
+		return err
+	}
+	s, err := nemesis.NewScheduler(e.env, all, o)
+	if err != nil {
+		return err
+	}
+	err = errors.Join(s.Run(ctx), e.clock.settle(context.WithoutCancel(ctx), e.fleet.Nodes))
+	if e.fleet.Store != nil {
+		err = errors.Join(err, e.fleet.Store.Err())
+	}
+	e.count(s.Records())
+	if err != nil {
+		e.healHarder(ctx)
+	}
+	return err
 }
 
 // healHarder heals what could not be healed, again.
@@ -325,7 +364,7 @@ func (e *episode) judge() error {
 	if err != nil {
 		return err
 	}
-	results := check.Judge(h, check.Options{Limit: e.CheckLimit}, e.Workloads...)
+	results := check.Judge(h, check.Options{Limit: e.CheckLimit}, e.recorded()...)
 	for _, res := range results {
 		e.OK, e.Failed, e.Unknown = e.OK+res.OK, e.Failed+res.Failed, e.Unknown+res.Unknown
 	}

@@ -87,10 +87,15 @@ func agreed(s *check.Healed) *time.Duration { return &s.Replicas }
 
 // heal looks until all that RU4 asks for was seen, or lookLimit has passed.
 func (e *episode) heal(ctx context.Context) *healing {
-	h := newHealing(e.shards)
+	since := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, lookLimit)
 	defer cancel()
 	defer e.env.Supervise()()
+	if e.rescales() {
+		e.findShards(ctx)
+	}
+	h := newHealing(e.shards)
+	h.since = since
 	var wg sync.WaitGroup
 	wg.Go(func() { e.lookForLeaders(ctx, h) })
 	wg.Go(func() { e.lookForHashes(ctx, h) })

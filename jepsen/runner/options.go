@@ -32,7 +32,7 @@ type Options struct {
 	Episode time.Duration
 	// First is the number of the first episode; default 1.
 	First int
-	// Nodes and Shards default to 3 and 2.
+	// Nodes and Shards default to 3 and 2. A run that rescales has 4 nodes.
 	Nodes, Shards int
 	// Engine and Memory are flags of the nodes; empty for the nodes' defaults.
 	Engine, Memory string
@@ -44,13 +44,18 @@ type Options struct {
 	Disk host.DiskKind
 	// DiskBytes is the size of each disk, 0 for the kind's default.
 	DiskBytes int64
-	// Faults are names or kinds; none means all that are possible here.
+	// Everything adds to the defaults of Faults and Workloads those that otherwise run only when named. It implies
+	// Checkpoints.
+	Everything bool
+	// EachFault makes an episode inject each fault once, alone, however long that takes.
+	EachFault bool
+	// Faults are names or kinds; none means all that are possible here, but rescale, zone and rollback.
 	Faults []string
 	// Without are names or kinds that are left out of these.
 	Without []string
-	// Workloads are names; none means all but workload.TTL.
+	// Workloads are names; none means all but workload.TTL and the jobs.
 	Workloads []string
-	// Rate bounds each workload's operations a second; default 4000.
+	// Rate bounds each workload's operations a second; default 4000, or 200 beside jobs.
 	Rate float64
 	// Keys is how many keys each workload uses at a time; default 192.
 	Keys int
@@ -98,9 +103,12 @@ func (o *Options) ensureDefaults() {
 	def(&o.Duration, 5*time.Minute)
 	def(&o.Episode, 40*time.Second)
 	def(&o.First, 1)
+	if o.rescales() {
+		def(&o.Nodes, 4)
+	}
+	o.Checkpoints, o.Rollback = o.MakesCheckpoints(), o.Rollback || o.rollsBackUnderLoad()
 	def(&o.Nodes, 3)
 	def(&o.Shards, 2)
-	def(&o.Rate, 4000)
 	def(&o.Keys, 192)
 	def(&o.Batch, 128)
 	def(&o.Clients, 6)
@@ -118,8 +126,26 @@ func (o *Options) ensureDefaults() {
 		o.Note = func(string) {}
 	}
 	if len(o.Workloads) == 0 {
-		o.Workloads = allWorkloads()
+		if o.Workloads = allWorkloads(); o.Everything {
+			o.Workloads = everyWorkload()
+		}
 	}
+	if len(o.recorded()) == 0 { // progress, restores and rollbacks are judged by a history
+		o.Workloads = append([]string{"counter"}, o.Workloads...)
+	}
+	if len(o.jobs()) > 0 {
+		def(&o.Rate, 200) // they need processors too
+	}
+	def(&o.Rate, 4000)
+}
+
+// MakesCheckpoints says whether Checkpoints is set, or implied.
+func (o *Options) MakesCheckpoints() bool {
+	return o.Checkpoints || o.Everything || o.rollsBackUnderLoad()
+}
+
+func everyWorkload() []string {
+	return slices.Concat(allWorkloads(), []string{workload.TTL}, allJobs())
 }
 
 func allWorkloads() (names []string) {
@@ -164,8 +190,8 @@ func (o *Options) validate() error {
 		bad = append(bad, usage("the limit of the checkers must be positive, not %v", o.CheckLimit))
 	}
 	for i, name := range o.Workloads {
-		if _, ok := workload.New(name, workload.Config{}); !ok {
-			bad = append(bad, usage("there is no workload %q; there are %s", name, strings.Join(append(allWorkloads(), workload.TTL), ", ")))
+		if !slices.Contains(everyWorkload(), name) {
+			bad = append(bad, usage("there is no workload %q; there are %s", name, strings.Join(everyWorkload(), ", ")))
 		} else if slices.Contains(o.Workloads[:i], name) {
 			bad = append(bad, usage("the workload %q is given twice", name))
 		}
@@ -184,7 +210,8 @@ func (o *Options) texts() map[string]string {
 	all := map[string]string{
 		"duration": o.Duration.String(), "episode": o.Episode.String(), "nodes": strconv.Itoa(o.Nodes), "shards": strconv.Itoa(o.Shards),
 		"engine": o.Engine, "memory": o.Memory, "log-size": o.LogSize, "net": string(o.Net), "disk": string(o.Disk), "faults": strings.Join(o.Faults, ","), "without": strings.Join(o.Without, ","),
-		"workloads": strings.Join(o.Workloads, ","), "rate": strconv.FormatFloat(o.Rate, 'g', -1, 64), "clients": strconv.Itoa(o.Clients),
+		"workloads": strings.Join(o.recorded(), ","), "jobs": strings.Join(o.jobs(), ","),
+		"rate": strconv.FormatFloat(o.Rate, 'g', -1, 64), "clients": strconv.Itoa(o.Clients),
 		"workers": strconv.Itoa(o.Workers), "keys": strconv.Itoa(o.Keys), "batch": strconv.Itoa(o.Batch), "node-flags": strings.Join(o.NodeFlags, " "), "node-binary": filepath.Base(o.NodeBinary),
 	}
 	if o.Checkpoints {
@@ -192,6 +219,9 @@ func (o *Options) texts() map[string]string {
 	}
 	if o.Rollback {
 		all["rollback"] = "true"
+	}
+	if o.rescales() {
+		all["rescale"] = "true"
 	}
 	for k, v := range all {
 		if v == "" {

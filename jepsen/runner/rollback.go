@@ -4,7 +4,6 @@ package runner
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -14,7 +13,7 @@ import (
 	"github.com/keelstate/keelstate/jepsen/check"
 	"github.com/keelstate/keelstate/jepsen/history"
 	"github.com/keelstate/keelstate/jepsen/host"
-	"github.com/keelstate/keelstate/jepsen/nemesis"
+	"github.com/keelstate/keelstate/jepsen/internal/job"
 	"github.com/keelstate/keelstate/jepsen/workload"
 )
 
@@ -45,6 +44,7 @@ type rolledBack struct {
 // rollback with keys of its own, so that no checker has to know of rollbacks.
 func (e *episode) rollBack(ctx context.Context) *rolledBack {
 	res := &rolledBack{restored: restored{name: "rollback"}}
+	e.running.at(ctx, job.BeforeSavepoint)
 	making, stop := context.WithTimeout(ctx, createLimit)
 	defer stop()
 	var to host.Checkpoint
@@ -55,9 +55,14 @@ func (e *episode) rollBack(ctx context.Context) *rolledBack {
 	})
 	if res.err != nil {
 		res.err = fmt.Errorf("making a savepoint of a cluster without faults within %s: %w", createLimit, res.err)
+		e.running.abandon("there is no savepoint")
 		return res
 	}
-	e.rollBackTo(ctx, to.Number, res)
+	e.running.at(ctx, job.AfterSavepoint)
+	if e.rollBackTo(ctx, to.Number, res); res.after == nil {
+		e.running.abandon("the rollback is not done")
+	}
+	e.running.at(ctx, job.AfterRollback)
 	// The next episode counts what is retained.
 	if err := deleteSavepoint(ctx, e.fleet, to.Number); err != nil && res.err == nil {
 		res.err = fmt.Errorf("deleting savepoint %d within %s: %w", to.Number, createLimit, err)
@@ -70,11 +75,16 @@ func (e *episode) rollBackTo(ctx context.Context, number uint64, res *rolledBack
 	if res.written, res.harness = e.scribble(ctx); res.harness != nil {
 		return
 	}
-	took := e.undo(ctx, number, res)
+	undo := e.undo
+	if e.rollsBackUnderLoad() {
+		undo = e.undoUnderLoad
+	}
+	took := undo(ctx, number, res)
 	if res.err != nil {
 		return
 	}
-	res.after = e.heal(ctx).results(e.shards)
+	h := e.heal(ctx)
+	res.after = h.results(e.shards)
 	reading, done := context.WithTimeout(ctx, finalLimit)
 	defer done()
 	if res.ops, res.err = e.readAgain(reading, e.fleet); res.err != nil {
@@ -123,21 +133,10 @@ func (e *episode) hurtRollback(ctx context.Context) error {
 	defer cancel()
 	o := e.style.options
 	o.Seed ^= 1 << 62
-	o.OnRecord = e.record
-	o.Settle = func(ctx context.Context) error { return e.clock.settle(ctx, e.fleet.Nodes) }
-	s, err := nemesis.NewScheduler(e.env, e.faults, o)
-	if err != nil {
-		return err
+	if e.EachFault {
+		return nil
 	}
-	err = errors.Join(s.Run(faults), e.clock.settle(context.WithoutCancel(ctx), e.fleet.Nodes))
-	if e.fleet.Store != nil {
-		err = errors.Join(err, e.fleet.Store.Err())
-	}
-	e.count(s.Records())
-	if err != nil {
-		e.healHarder(ctx)
-	}
-	return err
+	return e.inject(faults, e.faults, o, nil)
 }
 
 // scribble goes on with the workloads, beside no fault: it writes to the episode's

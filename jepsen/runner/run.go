@@ -20,6 +20,7 @@ import (
 	"github.com/keelstate/keelstate/jepsen/nemesis"
 	"github.com/keelstate/keelstate/jepsen/report"
 	"github.com/keelstate/keelstate/jepsen/workload"
+	"github.com/keelstate/keelstate/tests/rescaler"
 )
 
 // run is a run in progress.
@@ -71,6 +72,7 @@ func Run(ctx context.Context, o Options) (rep *report.Run, err error) {
 	if err := r.open(); err != nil {
 		return r.report, err
 	}
+	r.env.Interrupted = ctx
 	if err := r.found(ctx); err != nil {
 		return r.report, fmt.Errorf("founding the cluster: %w", err)
 	}
@@ -143,7 +145,8 @@ func (r *run) chooseFaults() error {
 	r.env = nemesis.NewEnv(r.fleet, r.Seed)
 	r.clock = newClock(nemesis.NewHTTPClock(clockLimit))
 	r.env.Clock = r.clock
-	r.env.OneWrongClock = slices.Contains(r.Workloads, workload.TTL)
+	r.env.OneWrongClock = slices.Contains(r.Workloads, workload.TTL) || len(r.jobs()) > 0
+	r.env.Rescaling = r.rescales()
 	r.env.StoreLacks = r.storeLacks()
 	// A node that is paused or hangs, too, does not hold the schedule up for long.
 	r.env.StopLimit = 15 * time.Second
@@ -168,9 +171,18 @@ func (r *run) chooseFaults() error {
 			return usage("%s cannot be injected here: %v", w, err)
 		}
 	}
-	chosen, err := nemesis.Select(all, r.Faults)
+	if err := rescaler.LacksSSTDump(); err != nil && r.rescales() {
+		r.lacks("the check of SST files", err)
+	}
+	scheduled := slices.DeleteFunc(slices.Clone(r.Faults), func(w string) bool {
+		return w == string(nemesis.KindRollback)
+	})
+	chosen, err := nemesis.Select(all, scheduled)
 	if err != nil {
 		return usage("%v", err)
+	}
+	if len(scheduled) == 0 && len(r.Faults) > 0 {
+		chosen = nil
 	}
 	for _, w := range r.Without {
 		left, err := nemesis.Select(all, []string{w})
@@ -179,11 +191,18 @@ func (r *run) chooseFaults() error {
 		}
 		chosen = slices.DeleteFunc(slices.Clone(chosen), func(f nemesis.Fault) bool { return slices.Contains(left, f) })
 	}
-	if len(chosen) == 0 {
+	if len(chosen) == 0 && !r.rollsBackUnderLoad() {
 		return usage("no fault is left")
 	}
 	r.faults = chosen
+	r.placeInZones()
 	return nil
+}
+
+// lacks names something else than a fault that this machine cannot provide (RU5).
+func (r *run) lacks(what string, why error) {
+	r.report.Missing = append(r.report.Missing, fmt.Sprintf("%s: %v", what, why))
+	r.note("NOT RUN HERE: %s: %v", what, why)
 }
 
 // found starts the nodes and makes them a cluster.

@@ -17,7 +17,7 @@ func TestCrashUnderLoad(t *testing.T) {
 			c := newNodes(t, engine)
 			c.found(4)
 			s := declare(t, c.client())
-			l := startLoad(t, c, r.Uint64())
+			l := startLoad(c, r.Uint64())
 			faults, limit := 0, 12*time.Second
 			if *long {
 				limit = 90 * time.Second
@@ -30,7 +30,7 @@ func TestCrashUnderLoad(t *testing.T) {
 			l.end()
 			t.Logf("%d faults", faults)
 			c.healthy()
-			l.judge(s)
+			l.judge()
 			c.agree()
 		})
 	}

@@ -104,7 +104,7 @@ func crashAt(t *testing.T, name string, r *rand.Rand) {
 	}
 	c.healthy()
 	if c.l != nil {
-		c.l.judge(c.s)
+		c.l.judge()
 	}
 	before := total(t, c.s)
 	count(t, c.s, 30)
@@ -136,7 +136,7 @@ func (c *run) loaded() {
 	}
 	c.found(2)
 	c.s = declare(c.t, c.client())
-	c.l = startLoad(c.t, c.nodes, c.r.Uint64())
+	c.l = startLoad(c.nodes, c.r.Uint64())
 	c.serves(c.s.probe)
 }
 

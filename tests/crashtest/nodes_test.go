@@ -330,16 +330,3 @@ func pause(ctx context.Context, d time.Duration) {
 	case <-ctx.Done():
 	}
 }
-
-// outcome of an error of the client; nil means applied.
-func outcome(err error) keel.Outcome {
-	var e *keel.Error
-	switch {
-	case err == nil:
-		return keel.OutcomeApplied
-	case errors.As(err, &e):
-		return e.Outcome
-	default:
-		return keel.OutcomeUnknown
-	}
-}

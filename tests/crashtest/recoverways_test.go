@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	pb "github.com/keelstate/keelstate/api/keelstatepb"
+	"github.com/keelstate/keelstate/tests/rescaler"
 )
 
 func init() {
@@ -50,7 +51,7 @@ func losingTwo(repeat bool) func(*run) {
 			c.start(survivor)
 		}
 		c.recoverFrom(lost, repeat)
-		l.judge(c.s)
+		l.judge()
 		eventually(c.t, "the former shards' files are deleted", func() error {
 			if left, _ := filepath.Glob(filepath.Join(c.n[survivor].Dir, "groups", "[12]")); len(left) > 0 {
 				return fmt.Errorf("%v", left)
@@ -107,7 +108,7 @@ func (c *run) recoverFrom(lost []int, repeat bool) {
 func (c *run) awaitOneRecovery(via int) {
 	c.t.Helper()
 	eventually(c.t, "the recovery is done", func() error {
-		return newRescaler(c.nodes, c.r).askAt(via, func(ctx context.Context, conn *grpc.ClientConn) error {
+		return rescaler.AskAt(c.t.Context(), c.n[via].GRPC, func(ctx context.Context, conn *grpc.ClientConn) error {
 			list, err := pb.NewAdminClient(conn).ListOperations(ctx, &pb.ListOperationsRequest{})
 			if err != nil {
 				return err

@@ -36,7 +36,7 @@ const (
 
 // chaos injects one kind of fault at each step of each kind of operation.
 type chaos struct {
-	*rescaler
+	*rescalable
 	fault string
 	// injected counts by step. sweeps counts how often all steps of a kind have had their turn.
 	// nextTurn is the sweep in which a step gets the fault again.
@@ -51,7 +51,8 @@ func TestRescaleChaos(t *testing.T) {
 		t.Run(fault, func(t *testing.T) {
 			t.Parallel()
 			c := &chaos{fault: fault, injected: map[string]int{}, sweeps: map[string]int{}, nextTurn: map[string]int{},
-				rescaler: startRescaling(t, "node-failpoints", []string{"--fault-injection", "--checkpoint-mode", mode}, []string{"KEELSTATE_FAILPOINTS=" + smallLogs})}
+				rescalable: startRescaling(t, []string{"--checkpoint-mode", mode},
+					[]string{"KEELSTATE_FAILPOINTS=" + smallLogs})}
 			cycle := strings.Fields(*chaosCycle)
 			c.underWorkloads(workload.Config{Rate: 5, Keys: 8, Timeout: 5 * time.Second}, func() {
 				for n, begin := 0, time.Now(); time.Since(begin) < *chaosTime && !t.Failed(); n++ {
@@ -116,13 +117,13 @@ func (c *chaos) disturbed(kind string) {
 
 // abortAndRepeat reports false if it is too late for an abort.
 func (c *chaos) abortAndRepeat(s *stalls, q *pb.RescaleRequest, id uint64) (aborted bool) {
-	c.ask("the abort is answered", func(ctx context.Context, conn *grpc.ClientConn) error {
+	noError(c.t, c.members().Ask(c.minute(), func(ctx context.Context, conn *grpc.ClientConn) error {
 		_, err := pb.NewRescaleClient(conn).AbortOperation(ctx, &pb.AbortOperationRequest{Operation: id})
 		if aborted = err == nil; aborted || errors.Is(apierr.FromError(err), keel.ErrConflict) {
 			return nil
 		}
 		return err
-	})
+	}))
 	if !aborted {
 		return false
 	}
@@ -188,7 +189,7 @@ func (c *chaos) inject(s *stalls, controller int, step string) {
 // stalls holds the controller, on whichever node it runs, before and after the requests of
 // each step.
 type stalls struct {
-	*rescaler
+	*rescalable
 	// passed is how many arrivals each node was released from; at is where the last one waits.
 	passed map[string]uint64
 	at     string
@@ -197,8 +198,8 @@ type stalls struct {
 
 const stallBoth = beforeStep + "=stall;" + beforeDecide + "=stall"
 
-func (c *rescaler) stallSteps() *stalls {
-	s := &stalls{rescaler: c, passed: map[string]uint64{}}
+func (c *rescalable) stallSteps() *stalls {
+	s := &stalls{rescalable: c, passed: map[string]uint64{}}
 	for i, n := range c.n {
 		for point, hits := range s.arm(i, stallBoth) {
 			s.passed[n.ID+point] = hits

@@ -32,7 +32,7 @@ func init() {
 func rescaling(kind string, onLeader bool) func(*run) {
 	return func(c *run) {
 		c.loaded()
-		r := newRescaler(c.nodes, c.r)
+		r := newRescalable(c.nodes, c.r)
 		if kind == "move" {
 			r.do("node-add")
 		}
@@ -63,7 +63,7 @@ func rescaling(kind string, onLeader bool) func(*run) {
 // and after. No prepared store survives that.
 func TestCrashOfAllNodesBetweenFreezeAndAbsorb(t *testing.T) {
 	t.Parallel()
-	c := startRescaling(t, "node-failpoints", []string{"--fault-injection"}, nil)
+	c := startRescaling(t, nil, nil)
 	c.underWorkloads(workload.Config{Rate: 30, Timeout: time.Minute}, func() {
 		s := c.stallSteps()
 		id := c.begin(c.request("merge"))

@@ -148,7 +148,7 @@ func idle(c *run) {
 	l.end()
 	c.arm(c.r.IntN(4), c.any())
 	c.crash(nothing)
-	l.judge(c.s)
+	l.judge()
 }
 
 // atStart: a node comes there when it starts.
@@ -280,7 +280,7 @@ func restoring(c *run) {
 	l := c.l
 	c.l = nil
 	l.end()
-	l.judge(c.s)
+	l.judge()
 	count(c.t, c.s, 50)
 	want := total(c.t, c.s)
 	if _, err := c.ctl("checkpoint", "create", "--timeout", "60s"); err != nil {
@@ -334,7 +334,7 @@ func rollingBack(c *run) {
 	l := c.l
 	c.l = nil
 	l.end()
-	l.judge(c.s)
+	l.judge()
 	count(c.t, c.s, 50)
 	want := total(c.t, c.s)
 	if _, err := c.ctl("checkpoint", "create", "--timeout", "60s"); err != nil {

@@ -96,7 +96,8 @@ func restricted() []importRule {
 			why: "gRPC and protobuf stay at the edges",
 			targets: []string{"google.golang.org/grpc", "google.golang.org/protobuf", "google.golang.org/genproto",
 				"github.com/golang/protobuf"},
-			allowed: []string{"api", "client", "cluster/transport", "cmd", "examples", "bench", "tests/crashtest", "jepsen/wire"},
+			allowed: []string{"api", "client", "cluster/transport", "cmd", "examples", "bench", "tests/crashtest",
+				"jepsen/wire", "tests/rescaler"},
 		},
 		{why: "only engine/rocks knows RocksDB", targets: []string{"github.com/linxGnu/grocksdb"}, allowed: []string{"engine/rocks"}},
 		{why: "the S3 service is for tests of what stores objects", targets: []string{"tests/s3server"}, allowed: []string{"objectstore/s3", "tests/packaging", "cmd/node", "snapshot", "cluster", "internal/testcluster", "bench", "jepsen"}},
@@ -108,12 +109,14 @@ func restricted() []importRule {
 		{
 			why:     "the node and the plain client do not link Kafka",
 			targets: []string{"github.com/twmb", "client/kafka"},
-			allowed: []string{"client/kafka", "examples/kafka", "tests/broker", "bench/internal/kafkabench"},
+			allowed: []string{"client/kafka", "examples/kafka", "tests/broker", "bench/internal/kafkabench",
+				"jepsen/internal/mixed"},
 		},
 		// LI3
 		{
 			why:     "the client API is known to the edges only",
-			targets: []string{"api"}, allowed: []string{"api", "client", "cmd", "examples", "jepsen", "bench", "internal/testcluster", "tests/crashtest"},
+			targets: []string{"api"}, allowed: []string{"api", "client", "cmd", "examples", "jepsen", "bench",
+				"internal/testcluster", "tests/crashtest", "tests/rescaler"},
 		},
 		{
 			why:     "the client is for those outside the cluster",
@@ -137,6 +140,8 @@ func restricted() []importRule {
 // api/server may import engine/state for the words of a request (operations,
 // declarations), not engine itself.
 func mayImport() map[string][]string {
+	harness := []string{"internal/base", "tests/procs", "tests/rescaler", "jepsen", "client", "api/apierr",
+		"api/keelstatepb", "keygroup"}
 	return map[string][]string{
 		"internal":                        {"internal"},
 		"internal/testcluster":            {"internal", "cluster", "raftfsm", "engine", "keygroup", "broadcast", "snapshot", "objectstore", "api", "client"},
@@ -157,7 +162,7 @@ func mayImport() map[string][]string {
 		"client":                          {"internal", "client", "api", "keygroup"},
 		"cmd/keelctl":                     {"internal", "cmd/internal", "cmd/keelctl", "client", "api", "keygroup"},
 		"examples":                        {"internal/base", "internal/buildinfo", "internal/csvio", "examples", "client", "api", "keygroup"},
-		"jepsen":                          {"internal/base", "tests/procs", "jepsen", "client", "api/apierr", "keygroup"},
+		"jepsen":                          harness,
 		"jepsen/wire":                     {"internal/base", "internal/store/tuning", "api", "keygroup"},
 		"cmd/keelstate-jepsen":            {"internal/base", "internal/buildinfo", "cmd/internal/cliout", "jepsen", "client", "cmd/keelstate-jepsen"},
 		"internal/state/nonkeyed":         {"internal/base", "internal/state/nonkeyed", "broadcast", "keygroup"},
@@ -209,6 +214,7 @@ func mayImport() map[string][]string {
 		"objectstore/s3":                  {"internal/base", "tests/s3server", "objectstore"},
 		"tests/s3server":                  {"tests/procs"},
 		"tests/packaging":                 {"tests/procs", "tests/s3server"},
+		"tests/rescaler":                  {"api/keelstatepb"},
 		"tests/procs":                     {},
 		"tests/metamorphic":               {"internal", "raftfsm", "engine", "keygroup", "broadcast", "snapshot", "client", "api"},
 		"internal/net/memnet":             {"internal/base", "cluster/transport"},

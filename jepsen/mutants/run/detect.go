@@ -172,53 +172,54 @@ func (w *workshop) untilFound(ctx context.Context, e *entry, seeds int, argv fun
 	}
 }
 
-// jepsen builds all binaries, since a mutant may be the client's, and runs them.
+// jepsen runs the harness with the mutant's faults and flags.
 func (w *workshop) jepsen(ctx context.Context, m *mutants.Mutant, e *entry) {
-	for _, p := range []struct{ bin, pkg string }{{"keelstate-node", "./cmd/node"}, {"keelctl", "./cmd/keelctl"}, {"keelstate-jepsen", "./cmd/keelstate-jepsen"}} {
-		if !w.build(ctx, e, "build", "-overlay", w.overlay, "-o", filepath.Join(w.dir, p.bin), p.pkg) {
-			return
-		}
-	}
-	e.Seed = w.seeds(e.Detector, 1)[0]
-	args := []string{"run", "--seed", e.Seed, "--duration", w.o.duration.String(), "--out", filepath.Join(w.dir, "run")}
-	args = append(args, strings.Fields(w.o.jepsenFlags)...)
+	args := append([]string{"--duration", w.o.duration.String()}, strings.Fields(w.o.jepsenFlags)...)
 	if m != nil {
 		if m.Faults != "" {
 			args = append(args, "--faults", m.Faults)
 		}
 		args = append(args, strings.Fields(m.Flags)...)
 	}
+	w.harness(ctx, e, "jepsen", args)
+}
+
+// mixedFlags take the jobs once through the faults that they are most likely to notice.
+const mixedFlags = "--duration 1s --each-fault --net loopback --disk plain --workloads features,stream,partitions " +
+	"--rate 20 --faults crash-after-split,missed-move,crash-after-merge,kill-zone,rollback"
+
+// mixed runs the harness with those flags on each engine.
+func (w *workshop) mixed(ctx context.Context, e *entry) {
+	for _, engine := range []string{"mem", "rocks"} {
+		if e.Verdict == missed {
+			w.harness(ctx, e, "mixed-"+engine, append(strings.Fields(mixedFlags), "--engine", engine))
+		}
+	}
+}
+
+// harness builds all binaries, since a mutant may be the client's, and runs them.
+func (w *workshop) harness(ctx context.Context, e *entry, name string, flags []string) {
+	for _, p := range []struct{ bin, pkg string }{{"keelstate-node", "./cmd/node"}, {"keelctl", "./cmd/keelctl"},
+		{"keelstate-jepsen", "./cmd/keelstate-jepsen"}} {
+		if !w.build(ctx, e, "build", "-overlay", w.overlay, "-o", filepath.Join(w.dir, p.bin), p.pkg) {
+			return
+		}
+	}
+	e.Seed = w.seeds(e.Detector, 1)[0]
+	args := append([]string{"run", "--seed", e.Seed, "--out", filepath.Join(w.dir, name)}, flags...)
 	began := time.Now()
 	out, code, err := command(ctx, w.o.jepsenLimit, w.dir, filepath.Join(w.dir, "keelstate-jepsen"), args...)
-	e.Seconds = time.Since(began).Seconds()
-	w.keepOutput("jepsen", out)
+	e.Seconds += time.Since(began).Seconds()
+	w.keepOutput(name, out)
 	if code > 0 && code != exitVerdictFail {
 		e.Verdict, e.Text = undecided, fmt.Sprintf("exit %d: %s", code, lastLine(out))
 		return
 	}
 	if e.judge(code == exitVerdictFail, err, out); e.Verdict == caught {
-		if said := runSaid(filepath.Join(w.dir, "run")); said != nil {
+		if said := runSaid(filepath.Join(w.dir, name)); said != nil {
 			e.Text = tell(said)
 		}
 	}
-}
-
-// mixed runs the fixed steps of the mixed workload. That test builds the programs itself, so
-// they are built once before: a mutant that does not compile is not found.
-func (w *workshop) mixed(ctx context.Context, e *entry) {
-	const pkg = "./tests/crashtest"
-	bin := filepath.Join(w.dir, "mixed.test")
-	if !w.build(ctx, e, "build", "-overlay", w.overlay, "-o", w.dir, "./cmd/node", "./cmd/keelctl") ||
-		!w.build(ctx, e, "test", "-c", "-vet=off", "-overlay", w.overlay, "-o", bin, pkg) {
-		return
-	}
-	e.Seed = w.seeds(e.Detector, 1)[0]
-	began := time.Now()
-	out, code, err := command(ctx, w.o.jepsenLimit, filepath.Join(w.o.root, pkg), "env", "KEELSTATE_SEED="+e.Seed, "KEELSTATE_BINARIES="+w.dir,
-		"GOFLAGS="+os.Getenv("GOFLAGS")+" -overlay="+w.overlay, bin, "-test.run", "^TestCrashMixed$")
-	e.Seconds = time.Since(began).Seconds()
-	w.keepOutput("mixed", out)
-	e.judge(code == 1 || code == 2, err, out)
 }
 
 // keepOutput leaves what a detector printed where -keep says.

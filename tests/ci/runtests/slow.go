@@ -18,7 +18,7 @@ var slowTests = []string{
 	// These need a second build of the node, with failpoints.
 	"TestCrashAtEveryFailpoint", "TestCrashOfAllNodesBetweenFreezeAndAbsorb", "TestKillInASplitOrMergeThenExport",
 	// These take long, and make test has shorter tests of the same features.
-	"TestCrashMixed", "TestCrashWhileRescaling", "TestCrashFlightsAfterGrowingAndLosingTwoDisks", "TestCrashLostDirectories",
+	"TestCrashFlightsAfterGrowingAndLosingTwoDisks", "TestCrashLostDirectories",
 	"TestKillOfALeaderBehindOneForwardedPort",
 }
 

@@ -212,7 +212,8 @@ func runChaos(ctx context.Context, r *runner) tally {
 }
 
 func runRescale(ctx context.Context, r *runner) tally {
-	return r.goTest(ctx, "rescale", []string{"./tests/crashtest"}, "-count=1", "-parallel", clustersAtOnce, "-run", "^Test(RescaleChaos|CrashWhileRescaling)$", "-long")
+	return r.goTest(ctx, "rescale", []string{"./tests/crashtest"}, "-count=1", "-parallel", clustersAtOnce,
+		"-run", "^TestRescaleChaos$", "-long")
 }
 
 func runKafka(ctx context.Context, r *runner) tally {

@@ -1,4 +1,4 @@
-package crashtest
+package mixed
 
 import (
 	"context"
@@ -48,7 +48,8 @@ func (f *feedCopy) take(page keel.FeedPage[keel.NoUserKey, string]) error {
 		case c.Op != keel.ChangeAppend:
 			return fmt.Errorf("nobody made the change %+v", c)
 		case c.Sequence < g.sequence, c.Sequence == g.sequence && g.page != f.pages && !content:
-			return fmt.Errorf("key group %d has sequence %d in page %d after %d in page %d", c.Group, c.Sequence, f.pages, g.sequence, g.page)
+			return fmt.Errorf("key group %d has sequence %d in page %d after %d in page %d",
+				c.Group, c.Sequence, f.pages, g.sequence, g.page)
 		case g.keys[key] == nil:
 			g.keys[key] = newLedger(key)
 		}
@@ -71,7 +72,8 @@ func (f *feedCopy) equals(stored map[string]*ledger) error {
 	}
 	for key, l := range stored { // it has every key that a ledger accepts
 		if !slices.Equal(copied[key], l.entries) {
-			return fmt.Errorf("its copy of %s has %d entries and differs from the list, which has %d", key, len(copied[key]), len(l.entries))
+			return fmt.Errorf("its copy of %s has %d entries and differs from the list, which has %d",
+				key, len(copied[key]), len(l.entries))
 		}
 	}
 	return nil
@@ -110,7 +112,10 @@ func (r *feedReader) read(ctx context.Context, enough func(caughtUp bool) bool) 
 }
 
 func (r *feedReader) catchUp() error {
-	return r.read(r.ctx, func(caughtUp bool) bool { return caughtUp })
+	if err := r.read(r.ctx, func(caughtUp bool) bool { return caughtUp }); err != nil {
+		return fmt.Errorf("%s: %w", r.name, err)
+	}
+	return nil
 }
 
 // run disconnects and resumes, each time at another read level.

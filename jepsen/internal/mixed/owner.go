@@ -1,4 +1,4 @@
-package crashtest
+package mixed
 
 import (
 	"errors"
@@ -40,8 +40,10 @@ type jobWorker struct {
 // acquire returns a worker that does not run yet. The caller holds s.turn.
 func (s *stream) acquire(index, workers int) (*jobWorker, error) {
 	s.hired++
-	w := &jobWorker{stream: s, streamClient: s.clients[s.hired%len(s.clients)], name: fmt.Sprintf("worker %d (%d of %d)", s.hired, index, workers),
-		r: rand.New(rand.NewPCG(s.r.Uint64(), 0)), born: s.rollbacksBegun.Load(), wake: make(chan struct{}), done: make(chan struct{})}
+	w := &jobWorker{stream: s, streamClient: s.clients[s.hired%len(s.clients)],
+		name: fmt.Sprintf("worker %d (%d of %d)", s.hired, index, workers),
+		r:    rand.New(rand.NewPCG(s.r.Uint64(), 0)), born: s.rollbacksBegun.Load(),
+		wake: make(chan struct{}), done: make(chan struct{})}
 	var err error
 	if w.owner, err = w.job.AcquireShare(s.ctx, index, workers); err != nil {
 		return nil, fmt.Errorf("%s acquires: %w", w.name, err)
@@ -103,8 +105,7 @@ func (w *jobWorker) prepare(head uint64) *keel.Batch {
 		for ; w.next[p] < end; w.next[p]++ {
 			var ms []keel.Mutation
 			if record := recordAt(p, w.next[p]); w.owner.Owns(keyOfRecord(record)) {
-				set, at := w.timerOf(record)
-				ms = append(ms, w.list.AddOp(keyOfRecord(record), entryOf(entryRecord, record, at)), set)
+				ms = w.effects(record)
 			}
 			b.Record(name, w.next[p], ms...)
 		}
@@ -212,8 +213,10 @@ func (w *jobWorker) writeLate(prepared *keel.Batch) error {
 // replaceWorkers starts other workers in place of the current ones. Some of those run on while their
 // successors acquire; the others are paused, and wake up after this or a later replacement.
 func (s *stream) replaceWorkers() error {
-	s.turn.Lock()
-	defer s.turn.Unlock()
+	if err := s.turn.take(s.ctx); err != nil {
+		return err
+	}
+	defer s.turn.give()
 	old := s.workers
 	for _, w := range old {
 		w.replaced.Store(true)
@@ -227,8 +230,10 @@ func (s *stream) replaceWorkers() error {
 			return err
 		}
 		for _, o := range old {
-			if a, b := o.owner.KeyGroups(), w.owner.KeyGroups(); a.Lo < b.Hi && b.Lo < a.Hi && o.born == w.born && w.owner.Token() <= o.owner.Token() {
-				return fmt.Errorf("%s has token %d, and %s before it had %d", w.name, w.owner.Token(), o.name, o.owner.Token())
+			a, b := o.owner.KeyGroups(), w.owner.KeyGroups()
+			if a.Lo < b.Hi && b.Lo < a.Hi && o.born == w.born && w.owner.Token() <= o.owner.Token() {
+				return fmt.Errorf("%s has token %d, and %s before it had %d",
+					w.name, w.owner.Token(), o.name, o.owner.Token())
 			}
 		}
 		s.workers = append(s.workers, w)
@@ -246,19 +251,22 @@ func (s *stream) replaceWorkers() error {
 
 // direct replaces the workers until the stream is stopped. Some live long enough to advance idle key groups.
 func (s *stream) direct(r *rand.Rand) error {
-	for s.working.Err() == nil {
+	for {
+		if pause(s.working, time.Duration(200+r.IntN(1300))*time.Millisecond); s.working.Err() != nil {
+			return s.finishSource()
+		}
 		if err := s.replaceWorkers(); err != nil {
 			return err
 		}
-		pause(s.working, time.Duration(200+r.IntN(1300))*time.Millisecond)
 	}
-	return s.finishSource()
 }
 
 // finishSource fences all workers, and applies the rest of the source with one more.
 func (s *stream) finishSource() error {
-	s.turn.Lock()
-	defer s.turn.Unlock()
+	if err := s.turn.take(s.ctx); err != nil {
+		return err
+	}
+	defer s.turn.give()
 	for _, w := range s.workers {
 		w.replaced.Store(true)
 	}

@@ -1,4 +1,4 @@
-package crashtest
+package mixed
 
 import (
 	"context"
@@ -18,9 +18,9 @@ const (
 	allTimers = 10_000
 )
 
-// timerOf returns the timer that a record sets, in a namespace of its own. Every fifth is in the
+// effects returns a record's entry, and the timer that it sets in a namespace of its own. Every fifth is in the
 // past, behind all timers of earlier records.
-func (c *streamClient) timerOf(record int64) (keel.Mutation, time.Time) {
+func (c *streamClient) effects(record int64) []keel.Mutation {
 	key, namespace := keyOfRecord(record), fmt.Sprint(record)
 	at := time.UnixMilli(time.Now().UnixMilli() + record%400)
 	if inEventTime(record) {
@@ -29,10 +29,11 @@ func (c *streamClient) timerOf(record int64) (keel.Mutation, time.Time) {
 	if record%5 == 0 {
 		at = eventTimeAt(0).Add(-time.Duration(record) * time.Millisecond)
 	}
+	set := c.clockTimers.In(namespace).SetOp
 	if inEventTime(record) {
-		return c.eventTimers.In(namespace).SetOp(key, at), at
+		set = c.eventTimers.In(namespace).SetOp
 	}
-	return c.clockTimers.In(namespace).SetOp(key, at), at
+	return []keel.Mutation{c.list.AddOp(key, entryOf(entryRecord, record, at)), set(key, at)}
 }
 
 // duePage has timers of both kinds.
@@ -57,13 +58,15 @@ func notAfter(timers []keel.Timer, now time.Time) error {
 	return nil
 }
 
-func (c *streamClient) due(ctx context.Context, groups keel.KeyGroups, watermark time.Time, limit int) (duePage, error) {
+func (c *streamClient) due(ctx context.Context, groups keel.KeyGroups, watermark time.Time,
+	limit int) (duePage, error) {
 	events, err := c.eventTimers.Due(ctx, groups, watermark, limit)
 	if err != nil {
 		return nil, err
 	}
 	clocks, err := c.clockTimers.DueNow(ctx, groups, limit)
-	return slices.Concat(events, clocks), errors.Join(err, notAfter(events, watermark), notAfter(clocks, time.Now().Add(clockLead)))
+	return slices.Concat(events, clocks),
+		errors.Join(err, notAfter(events, watermark), notAfter(clocks, time.Now().Add(clockLead)))
 }
 
 // fire adds the consumption and the effect of each timer to a batch.
@@ -136,7 +139,8 @@ func (s *stream) dueEventTimers() (duePage, error) {
 	}
 	passed := slices.DeleteFunc(before, func(t keel.Timer) bool {
 		later := func(d keel.Timer) bool { return d.Group == t.Group && d.Time.After(t.Time) }
-		return t.Time.After(watermark) || slices.ContainsFunc(due, sameTimer(t)) || len(due) > 0 && !slices.ContainsFunc(due, later)
+		return t.Time.After(watermark) || slices.ContainsFunc(due, sameTimer(t)) ||
+			len(due) > 0 && !slices.ContainsFunc(due, later)
 	})
 	if len(passed) == 0 {
 		return due, nil
@@ -144,7 +148,8 @@ func (s *stream) dueEventTimers() (duePage, error) {
 	after, err := collected(timers.Scan(s.ctx, keel.ScanOptions{}))
 	for _, t := range passed {
 		if slices.ContainsFunc(after, sameTimer(t)) {
-			return nil, fmt.Errorf("the timer of record %d is set and %v behind the watermark, but not among the due ones", recordOf(t), watermark.Sub(t.Time))
+			return nil, fmt.Errorf("the timer of record %d is set and %v behind the watermark, but not among the due ones",
+				recordOf(t), watermark.Sub(t.Time))
 		}
 	}
 	return due, err
@@ -172,10 +177,15 @@ func (s *stream) fireRest() error {
 		err = s.compete(due)
 	}
 	if err != nil {
-		s.t.Fatalf("job: firing the last timers: %v", err)
+		s.fail(fmt.Errorf("firing the last timers: %w", err))
+		return err
 	}
-	events, errEvents := collected(c.eventTimers.Scan(s.ctx, keel.ScanOptions{}))
-	clocks, errClocks := collected(c.clockTimers.Scan(s.ctx, keel.ScanOptions{}))
+	return c.noTimers(s.ctx)
+}
+
+func (c *streamClient) noTimers(ctx context.Context) error {
+	events, errEvents := collected(c.eventTimers.Scan(ctx, keel.ScanOptions{}))
+	clocks, errClocks := collected(c.clockTimers.Scan(ctx, keel.ScanOptions{}))
 	if left := slices.Concat(events, clocks); len(left) > 0 {
 		return fmt.Errorf("%d are left, such as %+v", len(left), left[0])
 	}

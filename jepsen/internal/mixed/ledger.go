@@ -1,13 +1,12 @@
-package crashtest
+package mixed
 
 import (
 	"fmt"
 	"strings"
-	"testing"
 	"time"
 )
 
-// The source of the mixed workload's job, and the check of what it leaves in a key's list.
+// The source of the stream jobs, and the check of what they leave in a key's list.
 // A record is known by its number, from which its partition, offset, key and timer follow.
 
 const sourceKeys = 37
@@ -82,7 +81,8 @@ func (l *ledger) add(entry string, clock time.Time) error {
 	case at != ms:
 		return fmt.Errorf("%s: the timer of record %d was set for %d and has fired for %d", l.key, record, at, ms)
 	case !inEventTime(record) && !clock.IsZero() && clock.UnixMilli() < at:
-		return fmt.Errorf("%s: the timer of record %d has fired %d ms early by the shard's clock", l.key, record, at-clock.UnixMilli())
+		return fmt.Errorf("%s: the timer of record %d has fired %d ms early by the shard's clock",
+			l.key, record, at-clock.UnixMilli())
 	}
 	delete(l.unfired, record)
 	return nil
@@ -99,38 +99,4 @@ func (l *ledger) endsAt(partition int, offset uint64) error {
 		}
 	}
 	return nil
-}
-
-func TestLedgerRefusesEachAnomaly(t *testing.T) {
-	key, at := keyOfRecord(0), time.UnixMilli(5000)
-	second := recordAt(0, 1)
-	for keyOfRecord(second) != key {
-		second += int64(len(partitions))
-	}
-	first, next, fired := entryOf(entryRecord, 0, at), entryOf(entryRecord, second, at), entryOf(entryFired, 0, at)
-	for _, c := range []struct {
-		want    string
-		clock   time.Time
-		entries []string
-	}{
-		{"", at, []string{first, next, fired}},
-		{"lacks record 0", at, []string{next}},
-		{"already has record", at, []string{first, first}},
-		{"already has record", at, []string{first, next, first}},
-		{"fired twice", at, []string{first, fired, fired}},
-		{"without its record", at, []string{fired}},
-		{"was set for", at, []string{first, entryOf(entryFired, 0, at.Add(-time.Second))}},
-		{"1 ms early", at.Add(-time.Millisecond), []string{first, fired}},
-		{"fenced worker", at, []string{entryLate + " worker"}},
-		{"nobody wrote", at, []string{entryOf(entryRecord, 1, at)}},
-	} {
-		var err error
-		l := newLedger(key)
-		for i := 0; i < len(c.entries) && err == nil; i++ {
-			err = l.add(c.entries[i], c.clock)
-		}
-		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
-			t.Errorf("%q: got %v, want %q", c.entries, err, c.want)
-		}
-	}
 }
