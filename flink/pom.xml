@@ -12,6 +12,7 @@
         <module>../clients/java</module>
         <module>backend</module>
         <module>flights</module>
+        <module>chaos</module>
         <module>bench</module>
         <module>compat</module>
     </modules>

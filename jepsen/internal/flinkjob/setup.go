@@ -1,0 +1,69 @@
+package flinkjob
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strconv"
+)
+
+// Setup names the folder of Flink's distribution, the backend's jar and the jar of flink/chaos.
+type Setup struct{ Home, BackendJar, JobJar string }
+
+// Find fills the empty paths from the checkout around the executable or the working directory, and makes all of them
+// absolute. Its error names everything that is missing, Java included.
+func Find(given Setup) (Setup, error) {
+	root, problems := checkout(), []error{checkJava()}
+	for _, part := range []struct {
+		path                        *string
+		what, usual, inside, target string
+	}{
+		{&given.Home, "Flink's distribution", ".deps/flink", "lib", "flink-tools"},
+		{&given.BackendJar, "the backend's jar", "flink/backend/target/keelstate-flink-2.2.jar", "", "flink-jar"},
+		{&given.JobJar, "the job's jar", "flink/chaos/target/chaos.jar", "", "flink-jar"},
+	} {
+		if *part.path == "" {
+			*part.path = filepath.Join(root, part.usual)
+		}
+		var err error
+		if *part.path, err = filepath.Abs(*part.path); err == nil {
+			_, err = os.Stat(filepath.Join(*part.path, part.inside))
+		}
+		if err != nil {
+			problems = append(problems,
+				fmt.Errorf("%s is missing (%w); run make %s in a checkout", part.what, err, part.target))
+		}
+	}
+	return given, errors.Join(problems...)
+}
+
+// checkout returns the working directory if it finds none.
+func checkout() string {
+	executable, _ := os.Executable() // an empty path is not searched
+	working, _ := os.Getwd()
+	for _, dir := range []string{executable, working} {
+		for ; filepath.IsAbs(dir) && dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+			if _, err := os.Stat(filepath.Join(dir, "flink/chaos/pom.xml")); err == nil {
+				return dir
+			}
+		}
+	}
+	return working
+}
+
+func checkJava() error {
+	const remedy = "run make java-tools, or put Java 17 or later first on the PATH"
+	out, err := exec.Command("java", "-version").CombinedOutput()
+	if err != nil {
+		return fmt.Errorf("java does not run (%w); %s", err, remedy)
+	}
+	if version := regexp.MustCompile(`version "(\d+)`).FindSubmatch(out); version != nil {
+		if major, err := strconv.Atoi(string(version[1])); err == nil && major >= 17 {
+			return nil
+		}
+	}
+	return fmt.Errorf("java is too old (%.60q); %s", out, remedy)
+}
