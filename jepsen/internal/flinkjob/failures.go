@@ -52,11 +52,10 @@ func (f *failures) add(line logLine) error {
 			f.planned++
 		}
 		return nil
-	case outage.MatchString(cause):
+	case outage.MatchString(cause), f.rolledBack && strings.Contains(cause, "KeelException: rolled_back: "):
 		f.outagesMs = append(f.outagesMs, line.Ms)
 	case lostBranch.MatchString(cause):
 		f.lostBranches = append(f.lostBranches, line)
-	case f.rolledBack && strings.Contains(cause, "KeelException: rolled_back: "):
 	case checkpoint && abandoned.MatchString(cause):
 	default:
 		return unexplained(line)

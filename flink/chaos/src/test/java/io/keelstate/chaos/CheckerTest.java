@@ -12,8 +12,11 @@ import java.util.stream.IntStream;
 import org.apache.flink.api.common.typeinfo.Types;
 import org.apache.flink.runtime.asyncprocessing.operators.AsyncKeyedProcessOperator;
 import org.apache.flink.streaming.api.TimerService;
+import org.apache.flink.streaming.runtime.io.RecordProcessorUtils;
+import org.apache.flink.streaming.runtime.streamrecord.StreamRecord;
 import org.apache.flink.streaming.util.KeyedOneInputStreamOperatorTestHarness;
 import org.apache.flink.util.Collector;
+import org.apache.flink.util.ExceptionUtils;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.Arguments;
@@ -124,20 +127,22 @@ class CheckerTest {
     }
 
     private static void run(Checker checker, List<Integer> keys, long cycles) throws Exception {
+        var operator = new AsyncKeyedProcessOperator<>(checker);
         var task = new KeyedOneInputStreamOperatorTestHarness<Integer, Long, Long>(
-                new AsyncKeyedProcessOperator<>(checker), position -> Visit.at(position).key(), Types.INT);
+                operator, position -> Visit.at(position).key(), Types.INT);
+        task.getEnvironment().setExternalFailureCauseConsumer(ExceptionUtils::rethrow); // timers fail this way
         task.open();
         try {
             for (long position = 0; position < cycles * Visit.CYCLE; position++) {
                 if (keys.contains(Visit.at(position).key())) {
-                    task.processElement(position, position);
+                    RecordProcessorUtils.getRecordProcessor(operator).accept(new StreamRecord<>(position, position));
                 }
                 if ((position + 1) % Visit.TICK == 0) {
                     task.processWatermark(position);
                 }
             }
         } finally {
-            task.close();
+            task.getEnvironment().close(); // closing the operator would wait for the record that has failed
         }
     }
 }
