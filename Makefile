@@ -188,7 +188,9 @@ rootless_run = $(jepsen_run) --net loopback --disk plain --rate 30 --keys 16 --b
   --workloads register,counter,list,map,bank,session,broadcast,branch,ttl,features,stream,partitions,quota,garbage
 duration_or = $(if $(filter file,$(origin DURATION)),$(1),$(DURATION))
 
-.PHONY: sst-dump
+.PHONY: sst-dump chaos-tools
+chaos-tools: test-tools flink-tools flink-jar ## install and build what keelstate-jepsen run --everything needs
+jepsen soak: $(if $(findstring everything,$(ARGS))$(findstring flink,$(ARGS)),chaos-tools)
 sst-dump:
 	@build/deps.sh rocksdb-tools
 

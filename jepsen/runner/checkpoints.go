@@ -46,8 +46,9 @@ func (r *run) storeFlags() ([]string, error) {
 	if !r.Checkpoints {
 		return nil, nil
 	}
-	flags := []string{"--checkpoint-interval", r.slowedByJobs(checkpointInterval).String(),
-		"--checkpoint-retain", strconv.Itoa(checkpointRetain), "--checkpoint-timeout", checkpointTimeout.String()}
+	flags := []string{"--checkpoint-interval", r.pace().checkpoint.String(),
+		"--checkpoint-retain", strconv.Itoa(checkpointRetain),
+		"--checkpoint-timeout", r.pace().checkpointTimeout.String()}
 	if r.StoreBinary != "" {
 		return flags, nil
 	}

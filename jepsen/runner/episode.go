@@ -68,7 +68,7 @@ type episode struct {
 func (r *run) episode(ctx context.Context, n int) (*report.Episode, error) {
 	e := &episode{run: r, Episode: &report.Episode{Number: n}}
 	if r.Checkpoints {
-		e.watch = &storeWatch{now: r.now, limit: withoutStoreLimit, pause: r.slowedByJobs(readPause)}
+		e.watch = &storeWatch{now: r.now, limit: withoutStoreLimit, pause: r.pace().verify}
 	}
 	e.Seed, e.style = r.derive(n)
 	e.Style, e.History = e.style.name, filepath.Join(report.EpisodesDir, fmt.Sprintf("%05d.jsonl", n))
@@ -217,7 +217,9 @@ func (e *episode) hurt(ctx context.Context) []check.Result {
 	var wg sync.WaitGroup
 	wg.Go(func() { workload.Drive(working, e.workloads, e.Workers) })
 	var retuneErr error
-	wg.Go(func() { _, retuneErr = wire.Retune(working, e.fleet.Endpoints(), workload.Keyspace, e.Seed) })
+	wg.Go(func() {
+		_, retuneErr = wire.RetuneEvery(working, e.pace().retune, e.fleet.Endpoints(), workload.Keyspace, e.Seed)
+	})
 	faults := e.faults
 	if e.watch != nil {
 		faults = e.watch.all(faults)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/keelstate/keelstate/jepsen/check"
+	"github.com/keelstate/keelstate/jepsen/internal/flinkjob"
 	"github.com/keelstate/keelstate/jepsen/internal/job"
 	"github.com/keelstate/keelstate/jepsen/internal/mixed"
 	"github.com/keelstate/keelstate/jepsen/report"
@@ -21,8 +22,11 @@ import (
 // jobLimit bounds each call of a job.
 const jobLimit = 3 * time.Minute
 
+// flink names the job that needs Java.
+const flink = "flink"
+
 // allJobs are the names of the workloads that check themselves.
-func allJobs() []string { return slices.Sorted(maps.Keys(mixed.Jobs)) }
+func allJobs() []string { return append(slices.Sorted(maps.Keys(mixed.Jobs)), flink) }
 
 func isJob(name string) bool { return slices.Contains(allJobs(), name) }
 
@@ -33,12 +37,40 @@ func (o *Options) jobs() []string {
 	return slices.DeleteFunc(slices.Clone(o.Workloads), func(name string) bool { return !isJob(name) })
 }
 
-// slowedByJobs lengthens the time between checkpoints, which get a file for each of the jobs' dozens of states.
-func (o *Options) slowedByJobs(d time.Duration) time.Duration {
+// pace is how often the harness does what costs a file, or a part of one, for each state.
+type pace struct{ checkpoint, checkpointTimeout, verify, retune time.Duration }
+
+// pace is slower beside jobs, which have dozens of states.
+func (o *Options) pace() pace {
 	if len(o.jobs()) > 0 {
-		return 4 * d
+		return pace{15 * time.Second, 40 * time.Second, 5 * time.Second, 3 * time.Second}
 	}
-	return d
+	return pace{checkpointInterval, checkpointTimeout, readPause, 300 * time.Millisecond}
+}
+
+// findFlink leaves that workload out if the machine cannot run it, unless it was named.
+func (r *run) findFlink(named bool) (err error) {
+	if !slices.Contains(r.Workloads, flink) {
+		return nil
+	}
+	given := flinkjob.Setup{Home: r.FlinkHome, BackendJar: r.FlinkJar, JobJar: r.FlinkJobJar}
+	if r.flink, err = flinkjob.Find(given); err == nil {
+		return nil
+	}
+	if named || given != (flinkjob.Setup{}) {
+		return usage("the workload flink cannot run here: %v", err)
+	}
+	r.Workloads = slices.DeleteFunc(r.Workloads, func(name string) bool { return name == flink })
+	r.report.Options = r.texts()
+	r.lacks("the workload flink", err)
+	return nil
+}
+
+func (r *run) newJob(name string) job.Job {
+	if name == flink {
+		return flinkjob.New(r.flink)
+	}
+	return mixed.Jobs[name]()
 }
 
 // runningJob has a verdict once it has ended.
@@ -51,7 +83,7 @@ type runningJobs []*runningJob
 
 func (e *episode) startJobs(ctx context.Context) {
 	for _, name := range e.jobs() {
-		e.running = append(e.running, &runningJob{mixed.Jobs[name](), check.Result{Name: name}})
+		e.running = append(e.running, &runningJob{e.newJob(name), check.Result{Name: name}})
 	}
 	e.running.each(ctx, "at the start", func(ctx context.Context, j *runningJob) error {
 		return j.Start(ctx, job.Env{Endpoints: e.fleet.Endpoints(), Prefix: fmt.Sprintf("e%d-%s", e.Number, j.Name),

@@ -58,6 +58,24 @@ func TestCrashMixed(t *testing.T) {
 	}
 }
 
+func TestFlinkAsAWorkload(t *testing.T) {
+	eachFaultOnce(t, "rocks", "flink", "crash-after-split rollback")
+}
+
+func TestAWorkloadThatCannotRunIsNamed(t *testing.T) {
+	t.Setenv("PATH", t.TempDir())
+	r := &run{Options: Options{Everything: true, Disk: host.DiskPlain}, report: &report.Run{}}
+	r.ensureDefaults()
+	if err := r.findFlink(true); !errors.Is(err, ErrUsage) || !strings.Contains(err.Error(), "make java-tools") {
+		t.Errorf("when it is named: %v", err)
+	}
+	must(t, r.findFlink(false))
+	if looked := r.report.Looked(); slices.Contains(looked, flink) || !slices.Contains(looked, "stream") ||
+		!strings.Contains(fmt.Sprint(r.report.Missing), "the workload flink: java") {
+		t.Errorf("%v are looked at, and %q are missing", looked, r.report.Missing)
+	}
+}
+
 func TestNewKindsRunOnlyWhenAskedFor(t *testing.T) {
 	for _, c := range []struct {
 		Options

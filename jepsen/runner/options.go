@@ -76,6 +76,9 @@ type Options struct {
 	// Rollback takes the cluster back to a savepoint at the end of each episode,
 	// beside faults; it needs Checkpoints.
 	Rollback bool
+	// FlinkHome, FlinkJar and FlinkJobJar are Flink's distribution, the backend's jar and that of flink/chaos, for the
+	// workload flink; default those of the checkout.
+	FlinkHome, FlinkJar, FlinkJobJar string
 	// NodeFlags go to every node.
 	NodeFlags []string
 	// KeepData keeps the nodes' data after a pass too.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/keelstate/keelstate/jepsen/check"
 	"github.com/keelstate/keelstate/jepsen/host"
+	"github.com/keelstate/keelstate/jepsen/internal/flinkjob"
 	"github.com/keelstate/keelstate/jepsen/nemesis"
 	"github.com/keelstate/keelstate/jepsen/report"
 	"github.com/keelstate/keelstate/jepsen/workload"
@@ -37,6 +38,7 @@ type run struct {
 	files    []*os.File
 	logs     *logWatch
 	clock    *clock
+	flink    flinkjob.Setup
 	deaths   int // that episodes have judged
 	// hits are the faults of the running episode, and damage of those before.
 	hits hits
@@ -46,6 +48,7 @@ type run struct {
 // says what kept the harness from judging; what the product did is in the
 // report, which is also returned with an error if there is one.
 func Run(ctx context.Context, o Options) (rep *report.Run, err error) {
+	named := len(o.Workloads) > 0
 	o.ensureDefaults()
 	if err := o.validate(); err != nil {
 		return nil, err
@@ -69,6 +72,9 @@ func Run(ctx context.Context, o Options) (rep *report.Run, err error) {
 		}
 		err = errors.Join(err, r.finish(ctx))
 	}()
+	if err := r.findFlink(named); err != nil {
+		return r.report, err
+	}
 	if err := r.open(); err != nil {
 		return r.report, err
 	}
@@ -151,7 +157,7 @@ func (r *run) chooseFaults() error {
 	// A node that is paused or hangs, too, does not hold the schedule up for long.
 	r.env.StopLimit = 15 * time.Second
 	all, missing := nemesis.Catalogue(r.env)
-	r.report.Missing = missing
+	r.report.Missing = append(r.report.Missing, missing...)
 	r.report.Victims = r.env.Victims()
 	r.report.Net = string(host.NetNamespaces)
 	if r.fleet.Net == nil {

@@ -16,6 +16,12 @@ const retuneInterval = 300 * time.Millisecond
 // Retune sets random switches of a keyspace's states until ctx ends, and returns how often
 // the cluster accepted one. Half of the changes are back to auto.
 func Retune(ctx context.Context, endpoints []string, keyspace string, seed uint64) (accepted int, err error) {
+	return RetuneEvery(ctx, retuneInterval, endpoints, keyspace, seed)
+}
+
+// RetuneEvery is Retune with another pause between two changes.
+func RetuneEvery(ctx context.Context, interval time.Duration, endpoints []string, keyspace string,
+	seed uint64) (accepted int, err error) {
 	c, err := Dial(endpoints)
 	if err != nil {
 		return 0, err
@@ -25,7 +31,7 @@ func Retune(ctx context.Context, endpoints []string, keyspace string, seed uint6
 		select {
 		case <-ctx.Done():
 			return accepted, c.Close()
-		case <-time.After(retuneInterval):
+		case <-time.After(interval):
 		}
 		// Faults make calls fail, and some values do not fit the state's kind.
 		if setRandomSwitch(ctx, c.conns[rnd.IntN(len(c.conns))], keyspace, rnd) {

@@ -51,34 +51,36 @@ func glob(dir, pattern string) []string {
 }
 
 // dump reads the SST files below dir with RocksDB's own tool, which ignores range deletions. Snapshots share most of
-// their files with the store, and those are read once.
+// their files with the store, and those are read once. The tool gets copies, because it is slow on a FUSE disk.
 func dump(dir string) (_ string, err error) {
-	links, err := os.MkdirTemp("", "sst")
+	copies, err := os.MkdirTemp("", "sst")
 	if err != nil {
 		return "", err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(links)) }()
+	defer func() { err = errors.Join(err, os.RemoveAll(copies)) }()
 	var seen []fs.FileInfo
 	for _, pattern := range []string{"*/*/*.sst", "*/*/*/*.sst", "*/*/*/*/*.sst"} {
 		for _, file := range glob(dir, pattern) {
 			path := filepath.Join(dir, file)
 			info, gone := os.Stat(path)
 			if gone == nil && !slices.ContainsFunc(seen, func(s fs.FileInfo) bool { return os.SameFile(s, info) }) {
-				seen = append(seen, info)
-				err = errors.Join(err, os.Symlink(path, filepath.Join(links, strings.ReplaceAll(file, "/", "_"))))
+				if content, gone := os.ReadFile(path); gone == nil {
+					name := filepath.Join(copies, strings.ReplaceAll(file, "/", "_"))
+					seen, err = append(seen, info), errors.Join(err, os.WriteFile(name, content, 0o600))
+				}
 			}
 		}
 	}
 	if err != nil || len(seen) == 0 {
 		return "", err
 	}
-	out, err := exec.Command("sst_dump", "--file="+links, "--command=scan", "--output_hex",
+	out, err := exec.Command("sst_dump", "--file="+copies, "--command=scan", "--output_hex",
 		"--show_properties").Output()
 	return string(out), err
 }
 
 // keysWithin counts the keys of states below dir, and fails on one outside the range. It passes over the shard's
-// metadata, and over files that the node is writing or has deleted meanwhile.
+// metadata, and over files that the node is still writing.
 func keysWithin(dir string, r *pb.Range) (keys int, _ error) {
 	out, err := dump(dir)
 	if err != nil {

@@ -50,8 +50,8 @@ func runSlowJava(ctx context.Context, r *runner) tally {
 }
 
 func runFlink(ctx context.Context, r *runner) tally {
-	return r.goTest(ctx, "flink", []string{"./tests/crashtest"}, "-count=1", "-run", flinkTests,
-		fmt.Sprint("-short=", r.opts.plain()))
+	return r.goTest(ctx, "flink", []string{"./tests/crashtest", "./jepsen/runner"}, "-count=1", "-p", "1",
+		"-run", flinkTests, fmt.Sprint("-short=", r.opts.plain()))
 }
 
 func runFlinkDemo(ctx context.Context, r *runner) tally {
