@@ -8,8 +8,8 @@ import (
 )
 
 // times is what the model knows of time for one state. Where the product hides expired
-// values, the model deletes them at once. It models neither refreshes nor reads of
-// expired values.
+// values, the model deletes them at once. It models neither refreshes by reads nor
+// reads of expired values.
 type times struct {
 	now     uint64 // the shard clock or the watermark
 	expired uint64 // the newest timestamp that has ever expired

@@ -154,6 +154,24 @@ func (m *Model) Apply(d *state.Declaration, mu *state.Mutation, st state.Stamp) 
 		c.foldedAt(written, 0)
 	case state.OpMergeNamespaces:
 		return m.merge(d, mu, st)
+	case state.OpMergeAccumulator:
+		if err := c.combine(d, mu.Value, st); err != nil {
+			return err
+		}
+		c.foldedAt(written, 0)
+	case state.OpJoin, state.OpJoinHashed:
+		if err := m.join(c, d, mu, st); err != nil {
+			return err
+		}
+	case state.OpMapRemoveRange:
+		lower, upper := mu.Elements[0], mu.Elements[1]
+		maps.DeleteFunc(c.entries, func(key string, _ state.Entry) bool {
+			return key >= string(lower) && (upper == nil || key < string(upper))
+		})
+	case state.OpListDropFirst:
+		c.list = c.list[min(countOf(mu), len(c.list)):]
+	case state.OpListKeepLast:
+		c.list = c.list[max(len(c.list)-countOf(mu), 0):]
 	}
 	m.put(p, c)
 	return nil
@@ -197,6 +215,18 @@ func (c *cell) fold(f *state.Function, elements [][]byte, st state.Stamp) error 
 	}
 	c.payload, c.version = copyOf(acc), st.Sequence
 	return nil
+}
+
+// combine merges an accumulator behind the cell's own.
+func (c *cell) combine(d *state.Declaration, acc []byte, st state.Stamp) error {
+	f, err := state.ParseFunction(d.Kind, d.ValueType, d.Function)
+	if err != nil {
+		return err
+	}
+	if c.payload, err = f.Combine(c.payload, copyOf(acc)); err != nil {
+		return err
+	}
+	return c.fold(f, nil, st)
 }
 
 func (m *Model) merge(d *state.Declaration, mu *state.Mutation, st state.Stamp) error {
