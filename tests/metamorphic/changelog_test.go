@@ -24,7 +24,7 @@ import (
 // RF12, SN11, SN12: the files of an earlier moment and the segments behind them are
 // the shard as it was at the end of the segments, wherever the log is cut.
 func TestSegmentsLeadFromTheirBaseToTheCutOnMem(t *testing.T) {
-	segments(t, mem.NewDriver(), 20)
+	run(t, mem.NewDriver(), 5, 3, segments(t))
 }
 
 func TestSegmentsLeadFromTheirBaseToTheCutOnRocks(t *testing.T) {
@@ -37,20 +37,14 @@ func TestSegmentsLeadFromTheirBaseToTheCutOnRocks(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	segments(t, d, 4)
+	run(t, d, 1, 1, segments(t))
 }
 
-func segments(t *testing.T, d engine.Driver, short int) {
-	rounds := 0
-	rapid.Check(t, func(rt *rapid.T) {
-		if rounds++; rounds > short {
-			return
-		}
-		dir := filepath.Join(t.TempDir(), fmt.Sprint(rounds))
-		defer func() { _ = os.RemoveAll(dir) }()
+func segments(t *testing.T) property {
+	return func(rt *rapid.T, d engine.Driver, log *metamorphic.Log, dir string) {
 		l := &logCut{T: rt, driver: d, dir: dir}
-		l.check(t)
-	})
+		l.check(t, log)
+	}
 }
 
 // logCut is a log of which a part is in segments.
@@ -76,8 +70,7 @@ func (l *logCut) open(name string) engine.Store {
 	return s
 }
 
-func (l *logCut) check(t *testing.T) {
-	log := metamorphic.Generate(l.T, *ops)
+func (l *logCut) check(t *testing.T, log *metamorphic.Log) {
 	entries := log.Entries()
 	from := rapid.IntRange(1, len(entries)-1).Draw(l.T, "base")
 	to := rapid.IntRange(from+1, len(entries)).Draw(l.T, "cut")

@@ -6,6 +6,11 @@
 // flush, snapshots installed midway. Results, reads, scans, content hashes and
 // op hashes must be equal.
 //
+// Each log has a Theme, and together they draw every mutation operation. The model
+// of the five basic kinds of state and of joins is engine/state/statemodel. Those of
+// branches, timers, owners, spans and feeds are here, and share only encodings with
+// the product. No log splits, merges or rolls back its shard, or reaches a size limit.
+//
 // It is a harness: only tests import it. It must not know any engine
 // implementation; tests pass drivers in. It shares with the product the pure
 // parts that engine/state/statemodel shares, and nothing of sessions, batches or

@@ -2,25 +2,10 @@ package metamorphic
 
 import (
 	"context"
-	"slices"
 
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/engine/state"
 )
-
-// withTTL narrows the log to a few states, so that writes meet expired values, and
-// gives most of them a TTL.
-func (g *generator) withTTL() {
-	g.expiring = true
-	all := g.decls
-	g.decls = []state.Declaration{all[0], all[2], all[3], all[4], all[5+g.draw("function", len(all)-5)]}
-	for i := range g.decls {
-		d := &g.decls[i]
-		if d.ID = engine.FamilyID(i + 1); !g.chance("no TTL yet", 4) {
-			g.drawTTL(d)
-		}
-	}
-}
 
 // drawTTL adds, changes or removes the TTL of a state.
 func (g *generator) drawTTL(d *state.Declaration) {
@@ -29,13 +14,28 @@ func (g *generator) drawTTL(d *state.Declaration) {
 	}
 	d.TTL.Version++
 	d.TTL.Ms = []uint64{30, 100, 1, 400, 0}[g.draw("TTL", 5)]
+	d.TTL.RefreshOnRead = g.theme == Joins && d.TTL.Ms != 0 && g.oneIn("refresh", 2)
 }
 
+// changeTTL switches a state's feed off meanwhile, because a TTL cannot change during one.
 func (g *generator) changeTTL() {
-	g.decls = slices.Clone(g.decls) // earlier steps keep theirs
 	d := &g.decls[g.draw("changed", len(g.decls))]
+	if d.Kind >= state.KindBranched {
+		return
+	}
+	feeds := g.model.feedsOf(d.ID)
+	if len(feeds) > 0 {
+		g.drop(feeds...)
+	}
 	g.drawTTL(d)
 	g.declare([]state.Declaration{*d})
+	if len(feeds) > 0 {
+		g.watch(d.ID)
+	}
+}
+
+func (g *generator) eventTime() uint64 {
+	return max(g.stamp, 101) + 20 - uint64(g.draw("lateness", 120))
 }
 
 // timed gives a mutation a timestamp near the clock, or turns it into a watermark.
@@ -46,7 +46,7 @@ func (g *generator) timed(d *state.Declaration, m state.Mutation) state.Mutation
 	if d.TTL.EventTime && g.chance("watermark", 3) {
 		m = state.Mutation{State: d.ID, Op: state.OpWatermark, Group: g.init.Range.Lo}
 	}
-	m.Timestamp = max(g.stamp, 101) + 20 - uint64(g.draw("lateness", 120))
+	m.Timestamp = g.eventTime()
 	return m
 }
 
@@ -57,6 +57,9 @@ func (m *Model) expire() {
 		if d.TTL.EventTime {
 			timed = true
 			m.Data.SetTime(d, m.watermark)
+			if d.TTL.Ms != 0 && m.watermark > d.TTL.Ms {
+				m.expired[d.ID] = max(m.expired[d.ID], m.watermark-d.TTL.Ms)
+			}
 		} else {
 			m.Data.SetTime(d, m.Clock)
 		}

@@ -64,26 +64,31 @@ type generator struct {
 	revision base.Revision
 	passed   uint64 // newest barrier
 	log      *Log
-	expiring bool // see withTTL
+
+	theme      Theme
+	keys       []string
+	namespaces int
+	expiring   bool // whether states get a TTL
+	// model has followed the log, and draft also the request that is being drawn. They let a mutation name what exists.
+	model  *Model
+	draft  *draft
+	leader *raftfsm.Machine
 }
 
-// Generate draws a log of about n entries.
-func Generate(t *rapid.T, n int) *Log {
+// Generate draws a log of about n entries. leader is an empty machine, on which it plans sweeps of branched state.
+func Generate(t *rapid.T, theme Theme, n int, leader *raftfsm.Machine) *Log {
 	m := rapid.SampledFrom([]int{1, 6, 130}).Draw(t, "M")
-	g := &generator{T: t, decls: Declarations(), stamp: 1000, log: &Log{}}
+	g := &generator{T: t, theme: theme, leader: leader, stamp: 1000, log: &Log{}}
 	g.init = raftfsm.Init{Group: 4, Range: keygroup.FullRange(m), M: m, Epoch: 2, Birth: 77, Incarnation: 1, Sequence: 10, ClockMs: 900}
 	if m > 1 && rapid.Bool().Draw(t, "part of the key groups") {
 		g.init.Range = keygroup.Range{Lo: 0, Hi: keygroup.Group(m*3/4 + 1)}
 	}
-	g.log.Init = g.init
+	g.log.Init, g.model = g.init, NewModel(g.init)
 	for id := base.SessionID(0); id < 4; id++ {
 		g.clients = append(g.clients, &client{id: id, next: 1})
 	}
 	g.add(Step{Entry: raftfsm.Entry{Command: raftfsm.AppendInit(nil, g.init)}, Text: "init", Predict: func(*Model) error { return nil }})
-	if g.chance("TTL", 2) {
-		g.withTTL()
-	}
-	g.declare(g.decls)
+	g.begin()
 	for range n {
 		g.step()
 	}
@@ -99,6 +104,10 @@ func (g *generator) add(s Step) {
 	s.Entry.Index = uint64(len(g.log.Steps)) + 1
 	s.Entry.Term = 1 + s.Entry.Index/20
 	g.log.Steps = append(g.log.Steps, s)
+	if s.Predict != nil {
+		_ = s.Predict(g.model) // a refused command stays in the log
+	}
+	g.model.expire()
 }
 
 func (g *generator) step() {
@@ -123,10 +132,8 @@ func (g *generator) step() {
 	case 15:
 		g.redeclare()
 	case 16:
-		if g.chance("drop", 2) {
-			ids := []engine.FamilyID{g.decls[g.draw("dropped", len(g.decls))].ID}
-			g.add(Step{Entry: raftfsm.Entry{Command: raftfsm.AppendDrop(nil, ids)}, Text: fmt.Sprint("drop ", ids),
-				Predict: func(m *Model) error { m.Drop(ids); return nil }})
+		if g.disturbed("drop", 2) {
+			g.drop(g.decls[g.draw("dropped", len(g.decls))].ID)
 		}
 	case 17:
 		g.forget()
@@ -162,8 +169,24 @@ func (g *generator) barrier() {
 }
 
 func (g *generator) declare(ds []state.Declaration) {
-	g.add(Step{Entry: raftfsm.Entry{Command: raftfsm.AppendDeclare(nil, ds)}, Text: fmt.Sprint("declare ", len(ds)),
+	g.add(Step{Entry: raftfsm.Entry{Command: raftfsm.AppendDeclare(nil, ds)}, Text: describeStates(ds),
 		Predict: func(m *Model) error { return m.Declare(ds) }})
+}
+
+func describeStates(ds []state.Declaration) string {
+	text := "declare"
+	for _, d := range ds {
+		text += fmt.Sprintf("\n    %d: %s %s of %s", d.ID, d.Kind, d.Function, d.ValueType)
+		if d.TTL.Used() {
+			text += fmt.Sprintf(", TTL %d event time %t refresh %t", d.TTL.Ms, d.TTL.EventTime, d.TTL.RefreshOnRead)
+		}
+	}
+	return text
+}
+
+func (g *generator) drop(ids ...engine.FamilyID) {
+	g.add(Step{Entry: raftfsm.Entry{Command: raftfsm.AppendDrop(nil, ids)}, Text: fmt.Sprint("drop ", ids),
+		Predict: func(m *Model) error { m.Drop(ids); return nil }})
 }
 
 // redeclare declares a state again, differently, or a new one.
@@ -173,9 +196,8 @@ func (g *generator) redeclare() {
 	case 1:
 		d.Name += "x"
 	case 2:
-		d.ID = engine.FamilyID(len(g.decls) + 1)
-		d.Name = fmt.Sprintf("s%d", d.ID)
-		g.decls = append(g.decls, d)
+		g.declareNew(d)
+		return
 	}
 	g.declare([]state.Declaration{d})
 }
@@ -196,18 +218,23 @@ func (g *generator) forget() {
 
 func (g *generator) write() {
 	w := &Write{Stamp: g.stamp, Revision: g.revision}
+	g.model.Clock = max(g.model.Clock, w.Stamp)
 	var encoded [][]byte
 	var text strings.Builder
 	for range rapid.IntRange(1, 4).Draw(g.T, "requests") {
 		q := g.request()
+		g.model.Write(&Write{Stamp: w.Stamp, Revision: w.Revision, Requests: []*raftfsm.Request{q}})
 		b, err := raftfsm.AppendRequest(nil, q)
 		if err != nil {
 			g.Fatalf("encoding %+v: %v", q, err)
 		}
 		w.Requests, encoded = append(w.Requests, q), append(encoded, b)
 		fmt.Fprintf(&text, "\n    session %d seq %d prev %d floor %d atomic %t epoch %d pre %+v", q.Session, q.Seq, q.Prev, q.Floor, q.Atomic, q.Epoch, q.Preconditions)
+		if q.Ownership.Job != 0 {
+			fmt.Fprintf(&text, " as %+v", q.Ownership)
+		}
 		for _, mu := range q.Mutations {
-			fmt.Fprintf(&text, "\n      %d: %+v", mu.Ordinal, mu.Mutation)
+			fmt.Fprintf(&text, "\n      %d: %+v follows %d at %d", mu.Ordinal, mu.Mutation, mu.Follows, mu.Position)
 		}
 	}
 	g.add(Step{Entry: raftfsm.Entry{Command: raftfsm.AppendWrite(nil, w.Stamp, w.Revision, encoded...)},
@@ -218,7 +245,7 @@ func (g *generator) write() {
 func (g *generator) request() *raftfsm.Request {
 	c := g.clients[g.draw("client", len(g.clients))]
 	var q raftfsm.Request
-	if len(c.sent) > 0 && g.chance("again", 3) {
+	if len(c.sent) > 0 && g.disturbed("again", 3) {
 		q = *c.sent[g.draw("which", len(c.sent))]
 		if g.chance("whole again", 2) {
 			q.Floor = 0
@@ -226,7 +253,7 @@ func (g *generator) request() *raftfsm.Request {
 	} else {
 		q = *g.fresh(c)
 	}
-	if len(q.Mutations) > 1 && g.chance("part", 3) {
+	if len(q.Mutations) > 1 && g.disturbed("part", 3) {
 		var some []raftfsm.Mutation
 		for _, mu := range q.Mutations {
 			if g.chance("in part", 2) {
@@ -248,6 +275,7 @@ func (g *generator) request() *raftfsm.Request {
 
 func (g *generator) fresh(c *client) *raftfsm.Request {
 	q := &raftfsm.Request{Epoch: g.init.Epoch, Incarnation: g.init.Incarnation, Atomic: g.chance("atomic", 6)}
+	g.draft = g.model.draft(c.id)
 	for range rapid.IntRange(0, 4).Draw(g.T, "mutations") {
 		ordinal := uint32(0)
 		if n := len(q.Mutations); n > 0 {
@@ -258,13 +286,17 @@ func (g *generator) fresh(c *client) *raftfsm.Request {
 		}
 		q.Mutations = append(q.Mutations, raftfsm.Mutation{Ordinal: ordinal, Mutation: g.mutation()})
 	}
-	if g.chance("precondition", 4) {
+	if g.disturbed("precondition", 4) {
 		for range rapid.IntRange(1, 2).Draw(g.T, "preconditions") {
 			q.Preconditions = append(q.Preconditions, g.precondition())
 		}
 	}
+	g.claim(q)
 	if c.id == 0 {
 		return q
+	}
+	if g.theme != Basic { // a request that never arrived does not hold up the session
+		c.prev = 0
 	}
 	q.Session, q.Seq, q.Prev = c.id, c.next+uint64(g.draw("skipped numbers", 3)/2), c.prev
 	if len(c.sent) > 0 && g.chance("floor", 3) {
@@ -278,21 +310,16 @@ func (g *generator) fresh(c *client) *raftfsm.Request {
 // place draws where a mutation or precondition aims: a state, a key in the
 // shard's range (nearly always) and a namespace.
 func (g *generator) place() (d *state.Declaration, key []byte, group keygroup.Group, ns state.Namespace) {
-	d = &g.decls[g.draw("state", len(g.decls))]
-	key = []byte(rapid.SampledFrom([]string{"a", "", "b", "a\x00", "\x00\x01", "c", "dd", "ü"}).Draw(g.T, "key"))
-	group, err := keygroup.GroupOfKey(keygroup.String, key, g.init.M)
-	if err != nil {
-		g.Fatal(err)
+	d = g.target()
+	name := rapid.SampledFrom(g.keys).Draw(g.T, "key")
+	if !g.init.Range.Contains(g.groupOf(name)) && !g.chance("outside", 10) {
+		name = "a" // may be outside too; then the request is refused
 	}
-	if !g.init.Range.Contains(group) && !g.chance("outside", 10) {
-		key = []byte("a") // may be outside too; then the request is refused
-		group, _ = keygroup.GroupOfKey(keygroup.String, key, g.init.M)
-	}
-	return d, key, group, g.namespace()
+	return d, []byte(name), g.groupOf(name), g.namespace()
 }
 
 func (g *generator) namespace() state.Namespace {
-	n := g.draw("namespace", 5)
+	n := g.draw("namespace", g.namespaces)
 	if n == 0 {
 		return state.Namespace{}
 	}
@@ -317,53 +344,7 @@ func (g *generator) value(t keygroup.Type) []byte {
 }
 
 func (g *generator) userKey() []byte {
-	return []byte(rapid.SampledFrom([]string{"u", "", "\x00", "u\x00", "v"}).Draw(g.T, "user key"))
-}
-
-// mutation draws an operation, which nearly always fits the state's kind.
-func (g *generator) mutation() state.Mutation {
-	d, key, group, ns := g.place()
-	ops := map[state.Kind][]state.Op{
-		state.KindValue:       {state.OpValuePut, state.OpValuePut, state.OpClear},
-		state.KindList:        {state.OpListAdd, state.OpListAdd, state.OpListUpdate, state.OpClear, state.OpMergeNamespaces},
-		state.KindMap:         {state.OpMapPut, state.OpMapPut, state.OpMapRemove, state.OpClear},
-		state.KindReducing:    {state.OpAdd, state.OpAdd, state.OpMergeNamespaces, state.OpClear},
-		state.KindAggregating: {state.OpAdd, state.OpAdd, state.OpMergeNamespaces, state.OpClear},
-	}[d.Kind]
-	m := state.Mutation{State: d.ID, Op: ops[g.draw("op", len(ops))], Group: group, Key: key, Namespace: ns}
-	if g.chance("any op", 20) {
-		m.Op = state.Op(1 + g.draw("op", 8))
-	}
-	n := rapid.IntRange(0, 3).Draw(g.T, "n")
-	switch m.Op {
-	case state.OpValuePut:
-		m.Value = g.value(d.ValueType)
-	case state.OpListAdd, state.OpListUpdate, state.OpAdd:
-		for range n {
-			e := g.value(d.ValueType)
-			if g.chance("null element", 30) {
-				e = nil
-			}
-			m.Elements = append(m.Elements, e)
-		}
-	case state.OpMapPut:
-		for range n {
-			e := state.Entry{UserKey: g.userKey(), Null: g.chance("null", 3)}
-			if !e.Null {
-				e.Value = g.value(d.ValueType)
-			}
-			m.Entries = append(m.Entries, e)
-		}
-	case state.OpMapRemove:
-		for range n {
-			m.Entries = append(m.Entries, state.Entry{UserKey: g.userKey()})
-		}
-	case state.OpMergeNamespaces:
-		for range n {
-			m.Sources = append(m.Sources, g.namespace())
-		}
-	}
-	return g.timed(d, m)
+	return []byte(rapid.SampledFrom(userKeys).Draw(g.T, "user key"))
 }
 
 func (g *generator) precondition() state.Precondition {

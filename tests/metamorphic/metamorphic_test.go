@@ -1,8 +1,10 @@
 package metamorphic_test
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
+	"hash/crc32"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -24,7 +26,7 @@ import (
 var (
 	seed = flag.Uint64("seed", 0, "seed of the random logs; 0 takes a new one")
 	ops  = flag.Int("ops", 40, "entries of a log")
-	logs = flag.Int("logs", 0, "number of logs per engine; 0 is a short run")
+	logs = flag.Int("logs", 0, "number of logs per test and theme; 0 is a short run")
 )
 
 func TestMain(m *testing.M) {
@@ -32,7 +34,6 @@ func TestMain(m *testing.M) {
 	if *seed == 0 {
 		*seed = uint64(time.Now().UnixNano())
 	}
-	set("rapid.seed", strconv.FormatUint(*seed, 10))
 	set("rapid.nofailfile", "true") // the seed repeats it
 	goleak.VerifyTestMain(m)
 }
@@ -44,7 +45,7 @@ func set(name, value string) {
 }
 
 func TestRandomLogsAgainstTheModelOnMem(t *testing.T) {
-	run(t, mem.NewDriver(), 60)
+	run(t, mem.NewDriver(), 30, 10, check)
 }
 
 func TestRandomLogsAgainstTheModelOnRocks(t *testing.T) {
@@ -57,34 +58,67 @@ func TestRandomLogsAgainstTheModelOnRocks(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	run(t, d, 10)
+	run(t, d, 4, 2, check)
 }
 
-func run(t *testing.T, d engine.Driver, short int) {
-	n := *logs
-	if n == 0 {
-		n = short
+// A property must hold for every log on an engine. It keeps its stores in dir.
+type property func(t *rapid.T, d engine.Driver, log *metamorphic.Log, dir string)
+
+// run checks a property on logs of each theme. basic and others are their numbers in a short run.
+func run(t *testing.T, d engine.Driver, basic, others int, holds property) {
+	for _, theme := range metamorphic.Themes {
+		t.Run(string(theme), func(t *testing.T) {
+			n := cmp.Or(*logs, others)
+			if theme == metamorphic.Basic {
+				n = cmp.Or(*logs, basic)
+			}
+			t.Logf("repeat with: go test ./tests/metamorphic -run '%s' -seed %d -ops %d -logs %d",
+				t.Name(), *seed, *ops, n)
+			set("rapid.checks", strconv.Itoa(n))
+			// Each test has its own logs.
+			set("rapid.seed", fmt.Sprint(*seed+uint64(crc32.ChecksumIEEE([]byte(t.Name())))))
+			rapid.Check(t, func(rt *rapid.T) {
+				dir := t.TempDir()
+				defer func() { _ = os.RemoveAll(dir) }()
+				log := generate(rt, theme, *ops, dir)
+				defer func() {
+					if rt.Failed() {
+						rt.Logf("the log, shrunk as far as may be:\n%s", printLog(log))
+					}
+				}()
+				holds(rt, d, log, dir)
+			})
+		})
 	}
-	t.Logf("%d logs of %d entries; repeat with: go test ./tests/metamorphic -run '%s' -seed %d -ops %d -logs %d", n, *ops, t.Name(), *seed, *ops, n)
-	set("rapid.checks", strconv.Itoa(n))
-	dirs := 0
-	rapid.Check(t, func(rt *rapid.T) {
-		dirs++
-		dir := filepath.Join(t.TempDir(), fmt.Sprint(dirs))
-		defer func() { _ = os.RemoveAll(dir) }()
-		check(rt, d, dir)
-	})
+}
+
+func generate(t *rapid.T, theme metamorphic.Theme, entries int, dir string) *metamorphic.Log {
+	leader := openMachine(t, dir)
+	defer closeMachine(t, leader)
+	return metamorphic.Generate(t, theme, entries, leader)
+}
+
+func openMachine(t rapid.TB, dir string) *raftfsm.Machine {
+	store, err := mem.NewDriver().Open(filepath.Join(dir, "machine"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	m, err := raftfsm.Open(store, raftfsm.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return m
+}
+
+func closeMachine(t rapid.TB, m *raftfsm.Machine) {
+	if err := m.Close(); err != nil {
+		t.Error(err)
+	}
 }
 
 // check runs one log on the reference, and on a variant with the engine under
 // test in step with the model.
-func check(t *rapid.T, d engine.Driver, dir string) {
-	log := metamorphic.Generate(t, *ops)
-	defer func() {
-		if t.Failed() {
-			t.Logf("the log, shrunk as far as may be:\n%s", printLog(log))
-		}
-	}()
+func check(t *rapid.T, d engine.Driver, log *metamorphic.Log, dir string) {
 	limit := rapid.IntRange(1, 5).Draw(t, "page")
 	model := metamorphic.NewModel(log.Init)
 	reference, err := metamorphic.Run(metamorphic.Variant{

@@ -39,12 +39,13 @@ type Model struct {
 	Sequence  uint64
 	Forgotten base.Revision
 	Barrier   uint64
-	Data      *statemodel.Model
 	Declared  map[engine.FamilyID]*state.Declaration
 	Dropped   map[engine.FamilyID]bool
 	Sessions  map[base.SessionID]*modelSession
 
-	watermark uint64 // of the one keyspace
+	content
+	watermark uint64                     // of the one keyspace
+	expired   map[engine.FamilyID]uint64 // the newest timestamp in event time that has ever expired
 }
 
 type modelSession struct {
@@ -61,9 +62,9 @@ type modelPart struct {
 // NewModel returns a shard after Init.
 func NewModel(i raftfsm.Init) *Model {
 	return &Model{
-		Init: i, Clock: i.ClockMs, Sequence: i.Sequence, Data: statemodel.New(i.M),
+		Init: i, Clock: i.ClockMs, Sequence: i.Sequence, content: newContent(i.M),
 		Declared: make(map[engine.FamilyID]*state.Declaration), Dropped: make(map[engine.FamilyID]bool),
-		Sessions: make(map[base.SessionID]*modelSession),
+		Sessions: make(map[base.SessionID]*modelSession), expired: make(map[engine.FamilyID]uint64),
 	}
 }
 
@@ -192,7 +193,6 @@ func (m *Model) again(s *modelSession, parts []*modelPart, q *raftfsm.Request) V
 
 func (m *Model) execute(q *raftfsm.Request, ms []raftfsm.Mutation) Verdict {
 	var conditions []statemodel.Condition
-	var changes []statemodel.Change
 	for i := range q.Preconditions {
 		d := m.Declared[q.Preconditions[i].State]
 		if d == nil {
@@ -205,17 +205,16 @@ func (m *Model) execute(q *raftfsm.Request, ms []raftfsm.Mutation) Verdict {
 			return m.office(base.ErrUndeclared, int(q.Mutations[i].Ordinal))
 		}
 	}
-	for i := range ms {
-		st := state.Stamp{Sequence: m.Sequence + uint64(i) + 1, ClockMs: m.Clock}
-		changes = append(changes, statemodel.Change{D: m.Declared[ms[i].State], M: &ms[i].Mutation, St: st})
+	if ordinal, err := m.admit(q, ms); err != nil {
+		return m.office(base.SentinelOf(err), ordinal)
 	}
 	for i, c := range conditions {
 		if err := m.Data.Check(c.D, c.P); err != nil {
 			return m.office(base.SentinelOf(err), i)
 		}
 	}
-	if at, err := m.Data.Request(nil, changes); err != nil {
-		return m.office(base.SentinelOf(err), int(ms[at].Ordinal))
+	if ordinal, err := m.mutate(q, ms); err != nil {
+		return m.office(base.SentinelOf(err), ordinal)
 	}
 	v := Verdict{Ordinal: -1, Barrier: m.Barrier}
 	if len(ms) > 0 {

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/engine/state"
@@ -386,27 +387,24 @@ func CheckReads(m *Model, v *raftfsm.ReadView, limit int) error {
 	if v.Sessions != len(m.Sessions) || len(v.Declarations()) != len(m.Declared) {
 		return fmt.Errorf("%d sessions and %d states, the model has %d and %d", v.Sessions, len(v.Declarations()), len(m.Sessions), len(m.Declared))
 	}
+	r := reads{m, v, limit}
 	for _, d := range v.Declarations() {
-		want, wantErr := m.Data.Items(d, v.Range, false, nil)
-		var got []state.ScanItem
-		q := &state.ScanQuery{State: d.ID, Range: v.Range, Limit: limit}
-		var err error
-		for err == nil {
-			var page []state.ScanItem
-			page, q.Cursor, err = v.Scan(q)
-			got = append(got, page...)
-			if q.Cursor == nil {
-				break
-			}
+		if err := r.check(d); err != nil {
+			return fmt.Errorf("state %d: %w", d.ID, err)
 		}
+		if d.Kind >= state.KindBranched {
+			continue
+		}
+		want, wantErr := m.Data.Items(d, v.Range, false, nil)
+		got, err := r.scan(d)
 		if reasonOf(err) != reasonOf(wantErr) {
 			return fmt.Errorf("scanning %s %s: %v, the model says %v", d.Kind, d.Function, err, wantErr) //nolint:errorlint // the error may be nil
 		}
 		if err != nil {
 			continue
 		}
-		if a, b := fmt.Sprintf("%+v", got), fmt.Sprintf("%+v", want); a != b {
-			return fmt.Errorf("scanning %s %s gave\n%s\nthe model has\n%s", d.Kind, d.Function, a, b)
+		if err := same("items", got, want); err != nil {
+			return fmt.Errorf("scanning %s %s: %w", d.Kind, d.Function, err)
 		}
 		if err := checkPoints(m, v, d, want); err != nil {
 			return err
@@ -424,14 +422,15 @@ func checkPoints(m *Model, v *raftfsm.ReadView, d *state.Declaration, items []st
 		}
 		qs = append(qs, q)
 	}
+	qs = slices.CompactFunc(qs, func(a, b *state.Query) bool { return reflect.DeepEqual(a, b) }) // one for a list
 	got, errs := v.ReadMany(qs)
 	for i, q := range qs {
 		want, err := m.Data.Read(d, q)
 		if reasonOf(errs[i]) != reasonOf(err) {
 			return fmt.Errorf("reading %+v: %v, the model says %v", q, errs[i], err) //nolint:errorlint // the error may be nil
 		}
-		if a, b := fmt.Sprintf("%+v", got[i]), fmt.Sprintf("%+v", want); a != b {
-			return fmt.Errorf("reading %+v gave %s, the model has %s", q, a, b)
+		if err := same("answers", got[i:i+1], []state.Answer{want}); err != nil {
+			return fmt.Errorf("reading %+v: %w", q, err)
 		}
 	}
 	return nil

@@ -8,14 +8,19 @@ import (
 	"github.com/keelstate/keelstate/keygroup"
 )
 
-// Declarations returns a state of every kind, function and type of element.
+// declaration returns one without an id and a name.
+func declaration(k state.Kind, value keygroup.Type, function string) state.Declaration {
+	return state.Declaration{
+		Keyspace: "ks", Kind: k, KeyType: keygroup.String, ValueType: value, Function: function, CodecVersion: 1,
+	}
+}
+
+// Declarations returns a state of every basic kind, function and type of element.
 func Declarations() []state.Declaration {
 	var ds []state.Declaration
 	add := func(k state.Kind, value keygroup.Type, function string) {
-		d := state.Declaration{
-			ID: engine.FamilyID(len(ds) + 1), Keyspace: "ks", Name: fmt.Sprintf("s%d", len(ds)+1), Kind: k,
-			KeyType: keygroup.String, ValueType: value, Function: function, CodecVersion: 1,
-		}
+		d := declaration(k, value, function)
+		d.ID, d.Name = engine.FamilyID(len(ds)+1), fmt.Sprintf("s%d", len(ds)+1)
 		if k == state.KindMap {
 			d.UserKeyType = keygroup.Bytes
 		}
