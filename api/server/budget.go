@@ -130,6 +130,8 @@ func (a *account) add(n int) {
 	a.of.grantLocked()
 }
 
+func (a *account) most() int { return a.of.limit }
+
 func (a *account) bytes() int {
 	a.of.mu.Lock()
 	defer a.of.mu.Unlock()

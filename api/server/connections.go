@@ -20,6 +20,8 @@ type connection struct {
 	writes  account // of Options.WriteBytes
 	inbox   inbox   // of Options.ReceiveBytes
 
+	feeds feedAccount // a part of answers
+
 	counted  *connlimit.Conn
 	secured  *certs.Conn  // nil without TLS
 	probes   atomic.Int64 // of anonymousCalls
@@ -60,8 +62,10 @@ func (l listener) Accept() (net.Conn, error) {
 }
 
 func (s *Server) newConnection(nc net.Conn) *connection {
-	return &connection{Conn: nc, s: s, answers: account{of: &s.answers}, writes: account{of: &s.writes},
+	c := &connection{Conn: nc, s: s, answers: account{of: &s.answers}, writes: account{of: &s.writes},
 		inbox: inbox{turns: make(chan struct{}, unaryReceivers)}}
+	c.feeds = feedAccount{share: account{of: &s.feeds}, all: &c.answers}
+	return c
 }
 
 func (s *Server) eachConnection(yield func(*connection) bool) {
@@ -97,6 +101,7 @@ func (c *connection) Write(p []byte) (int, error) {
 func (c *connection) Close() error {
 	c.s.connections.Delete(c)
 	c.answers.close()
+	c.feeds.share.close()
 	c.closeInbox()
 	return c.Conn.Close()
 }
@@ -137,20 +142,26 @@ func (s *Server) watchStalls() {
 // evictStalled closes the stalled connections if they hold memory that is needed.
 func (s *Server) evictStalled() {
 	var stalled []*connection
-	held := 0
+	held, heldOfFeeds := 0, 0
 	for c := range s.eachConnection {
 		if c.progress.Swap(0) >= minProgress || c.unsent.Load() == 0 {
 			c.strikes = 0
 		} else if c.strikes++; c.strikes >= stallChecks {
 			stalled = append(stalled, c)
 			held += c.answers.bytes()
+			heldOfFeeds += c.feeds.share.bytes()
 		}
 	}
-	need, limit := s.answers.unmet(), s.answers.limit
-	if need == 0 || held <= min(limit/4, limit-need) {
-		return
-	}
+	all, feeds := s.answers.needsBack(held), s.feeds.needsBack(heldOfFeeds)
 	for _, c := range stalled {
-		c.evict("the client does not read its answers", c.answers.bytes())
+		if all || feeds && c.feeds.share.bytes() > 0 {
+			c.evict("the client does not read its answers", c.answers.bytes())
+		}
 	}
+}
+
+// needsBack says whether the bytes that stalled connections hold keep others waiting.
+func (b *budget) needsBack(held int) bool {
+	need := b.unmet()
+	return need > 0 && held > min(b.limit/4, b.limit-need)
 }

@@ -95,3 +95,55 @@ func TestFrozenScansLeaveRoomForTheOthers(t *testing.T) {
 	eventually(t, "all is released", k.answersReleased)
 	wantPage(state.DefaultPageBytes)
 }
+
+// A page has at least one change, so small pages alone do not bound what frozen readers hold.
+func TestAnyNumberOfFrozenFeedReadersHoldsUpNoOtherRead(t *testing.T) {
+	const limit, frozen, changeBytes = 16 << 20, 100, 240 << 10
+	backend := largeValues()
+	get := backend.read
+	backend.read = func(ctx context.Context, r *cluster.ReadRequest) (*cluster.ReadReply, error) {
+		if r.Queries[0].Kind == state.QueryGet {
+			return get(ctx, r)
+		}
+		return &cluster.ReadReply{Answers: []state.Answer{{Value: make([]byte, changeBytes)}}, Errs: []error{nil}}, nil
+	}
+	for _, kind := range []state.QueryKind{state.QueryChanges, state.QueryDueTimers} {
+		k := newKit(t, backend, Options{ReadBytes: limit, StallTimeout: time.Hour})
+		page := &keelstatepb.ReadRequest{WaitMs: 1000, Queries: []*keelstatepb.Query{
+			{Kind: keelstatepb.QueryKind(kind), KeyGroups: &keelstatepb.Range{Hi: 1}}}}
+		ctx, thaw := context.WithCancel(testContext(t))
+		t.Cleanup(thaw)
+		for range frozen {
+			if err := abandon(ctx, k.another(), "State/Read", page); err != nil {
+				t.Fatal(err)
+			}
+		}
+		eventually(t, "each frozen reader has a page or waits for one", func() bool {
+			readers := k.waitingReads()
+			for c := range k.server.eachConnection {
+				readers += int(c.unsent.Load())
+			}
+			return readers == frozen
+		})
+		for _, key := range []string{"small", "large"} {
+			if _, err := k.state.Read(ctx, getKey(key)); err != nil {
+				t.Fatalf("another client's %s read: %v", key, err)
+			}
+		}
+		eventually(t, "frozen readers give way to those that wait", func() bool {
+			k.server.evictStalled()
+			return k.waitingReads() == 0
+		})
+		thaw()
+		eventually(t, "all is released", k.answersReleased)
+		if _, err := k.state.Read(testContext(t), page); err != nil {
+			t.Fatalf("a live reader: %v", err)
+		}
+	}
+}
+
+func (k *kit) waitingReads() int {
+	_, forAnswers := k.server.answers.usage()
+	_, forFeeds := k.server.feeds.usage()
+	return forAnswers + forFeeds
+}

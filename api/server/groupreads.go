@@ -69,24 +69,26 @@ func canWait(r *keelstatepb.ReadRequest) bool {
 }
 
 // readWaiting is read that may wait for an answer with something in it. It holds no memory for
-// answers and no view meanwhile, so any number of readers may wait.
+// answers and no view meanwhile, so any number of readers may wait. The returned bytes are of c.feeds.
 func (s *Server) readWaiting(ctx context.Context, c *connection, r *keelstatepb.ReadRequest) (*keelstatepb.ReadResult, int, error) {
 	if r.GetWaitMs() == 0 {
-		return s.read(ctx, c, r)
+		out, bytes, _, err := s.readReply(ctx, &c.feeds, r)
+		return out, bytes, err
 	}
 	waiting, cancel := context.WithTimeout(ctx, min(time.Duration(r.GetWaitMs())*time.Millisecond, maxWait))
 	defer cancel()
 	waiting, stop := s.drainContext(waiting)
 	defer stop()
 	for {
-		out, bytes, await, err := s.readReply(ctx, c, r)
+		out, bytes, await, err := s.readReply(ctx, &c.feeds, r)
 		if err != nil || await == nil {
 			return out, bytes, err
 		}
+		c.feeds.add(-bytes)
 		if await(waiting); waiting.Err() != nil {
+			c.feeds.add(bytes)
 			return out, bytes, nil
 		}
-		c.answers.add(-bytes)
 		// What this replica has applied is committed, so changes need no second check by a quorum.
 		r.Replica = &keelstatepb.ReplicaRead{Bound: &keelstatepb.ReplicaRead_AtLeast{AtLeast: out.GetToken()}}
 	}

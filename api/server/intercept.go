@@ -52,7 +52,7 @@ func (s *Server) interceptUnary(ctx context.Context, req any, info *grpc.UnarySe
 		if m, ok := reply.(proto.Message); ok && !strings.HasPrefix(method, "State/") { // State counts its own
 			c, bytes := s.connectionOf(ctx), proto.Size(m)
 			c.answers.add(bytes)
-			c.reply(ctx, m, bytes)
+			c.reply(ctx, &c.answers, m, bytes)
 		}
 		return reply, nil
 	}

@@ -154,10 +154,10 @@ func (v *nonKeyedService) Watch(r *keelstatepb.WatchBroadcastRequest, stream grp
 			page.Entries = append(page.Entries, entryMessage(e))
 		}
 		bytes := proto.Size(page)
-		if conn.answers.take(ctx, bytes) != nil {
+		if conn.feeds.take(ctx, bytes) != nil {
 			return context.Cause(ctx)
 		}
-		return conn.send(stream, page, bytes)
+		return conn.send(stream, &conn.feeds, page, bytes)
 	})
 }
 

@@ -23,6 +23,7 @@ type outbox struct {
 type charge struct {
 	mem.NopBufferPool
 	conn    *connection
+	of      holder
 	bytes   int
 	encoded mem.BufferSlice
 	dropped runtime.Cleanup
@@ -36,7 +37,7 @@ func (c *charge) Put(data *[]byte) {
 }
 
 func (c *charge) release() {
-	c.conn.answers.add(-c.bytes)
+	c.of.add(-c.bytes)
 	c.conn.messageDone()
 }
 
@@ -57,11 +58,11 @@ func (o *outbox) Marshal(m any) (mem.BufferSlice, error) {
 	return mem.BufferSlice{mem.NewBuffer(&data, c)}, nil
 }
 
-// track passes bytes that are held of c.answers on to m. Call done when gRPC has
+// track passes bytes that one of c's holders has on to m. Call done when gRPC has
 // had its chance to encode m.
-func (o *outbox) track(c *connection, m any, bytes int) (done func()) {
+func (o *outbox) track(c *connection, of holder, m any, bytes int) (done func()) {
 	c.unsent.Add(1)
-	held := &charge{conn: c, bytes: bytes}
+	held := &charge{conn: c, of: of, bytes: bytes}
 	if mem.IsBelowBufferPoolingThreshold(bytes) {
 		return held.release
 	}
@@ -75,17 +76,17 @@ func (o *outbox) track(c *connection, m any, bytes int) (done func()) {
 	}
 }
 
-// send sends a message for which the caller holds bytes of c.answers.
-func (c *connection) send(stream grpc.ServerStream, m any, bytes int) error {
-	defer c.s.outbox.track(c, m, bytes)()
+// send sends a message for which the caller holds bytes of c.answers or c.feeds.
+func (c *connection) send(stream grpc.ServerStream, of holder, m any, bytes int) error {
+	defer c.s.outbox.track(c, of, m, bytes)()
 	return stream.SendMsg(m)
 }
 
 // reply is send for the message that a unary handler is about to return.
-func (c *connection) reply(ctx context.Context, m any, bytes int) {
+func (c *connection) reply(ctx context.Context, of holder, m any, bytes int) {
 	if mem.IsBelowBufferPoolingThreshold(bytes) {
-		c.answers.add(-bytes)
+		of.add(-bytes)
 		return
 	}
-	context.AfterFunc(ctx, c.s.outbox.track(c, m, bytes))
+	context.AfterFunc(ctx, c.s.outbox.track(c, of, m, bytes))
 }

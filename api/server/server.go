@@ -48,7 +48,8 @@ type Options struct {
 	// StreamReads bounds the reads of one stream that run at once. Default 32.
 	StreamReads int
 	// ReadBytes bounds the node's answers, from the start of a read until they are
-	// written to the client's connection; more reads wait. Default 256 MiB.
+	// written to the client's connection; more reads wait. Default 256 MiB. Pages of
+	// changes, due timers and broadcast state get half of it.
 	ReadBytes int
 	// WriteBytes bounds the node's writes that are submitted and not yet decided;
 	// more are refused with ErrOverloaded. Default 256 MiB.
@@ -129,6 +130,7 @@ type Server struct {
 	jobs *jobs.Manager
 
 	answers     budget       // of ReadBytes
+	feeds       budget       // the half of answers that a feedAccount may use
 	writes      budget       // of WriteBytes
 	received    atomic.Int64 // of ReceiveBytes
 	background  backgroundTurns
@@ -158,6 +160,7 @@ func New(b Backend, o Options) (*Server, error) {
 	}
 	s := &Server{backend: b, opts: o, logger: o.Logger, metrics: m, draining: make(chan struct{}), health: health.NewServer(),
 		answers: budget{limit: o.ReadBytes}, writes: budget{limit: o.WriteBytes, node: o.Memory}, outbox: outbox{CodecV2: nameCodec{encoding.GetCodecV2(proto.Name)}}}
+	s.feeds.limit = o.ReadBytes / 2
 	s.audit, s.gate = audit.New(o.Logger), connlimit.New(connlimit.Default(o.MaxConnections), o.Logger)
 	if err := s.openRelay(); err != nil {
 		return nil, err

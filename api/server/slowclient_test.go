@@ -53,14 +53,14 @@ func (b *budget) usage() (used, waiters int) {
 func (k *kit) answersReleased() bool {
 	runtime.GC()
 	used, _ := k.server.answers.usage()
-	return used == 0
+	return used == 0 && k.server.feeds.bytes() == 0
 }
 
 func TestAnswerThatGRPCDropsIsReleased(t *testing.T) {
 	k := newKit(t, &fake{}, Options{})
 	c, m := k.server.newConnection(nil), &keelstatepb.Answer{Value: make([]byte, 1<<20)}
 	c.answers.add(1 << 20)
-	done := k.server.outbox.track(c, m, 1<<20)
+	done := k.server.outbox.track(c, &c.answers, m, 1<<20)
 	encoded, err := k.server.outbox.Marshal(m)
 	if done(); err != nil || k.answersReleased() {
 		t.Fatalf("released while it is queued: %v", err)

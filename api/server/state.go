@@ -92,13 +92,16 @@ func ended(ctx context.Context, doing string) error {
 // Read implements the State service.
 func (v *stateService) Read(ctx context.Context, r *keelstatepb.ReadRequest) (*keelstatepb.ReadResult, error) {
 	c := v.s.connectionOf(ctx)
-	read := v.s.readWaiting
-	if r.GetRoute() {
+	read, of := v.s.read, holder(&c.answers)
+	switch {
+	case r.GetRoute():
 		read = v.s.routeRead
+	case r.GetWaitMs() != 0 || canWait(r):
+		read, of = v.s.readWaiting, &c.feeds
 	}
 	result, bytes, err := read(ctx, c, r)
 	if err == nil {
-		c.reply(ctx, result, bytes)
+		c.reply(ctx, of, result, bytes)
 	}
 	return result, err
 }
@@ -132,7 +135,7 @@ func expectedBytes(r *keelstatepb.ReadRequest) int {
 
 // readRoom is what one read holds of Options.ReadBytes.
 type readRoom struct {
-	of   *account
+	of   holder
 	held int
 }
 
@@ -140,7 +143,7 @@ type readRoom struct {
 // that hold some and wait for more could wait for each other. A read that is
 // larger than all the room has all of it.
 func (r *readRoom) grow(bytes int) error {
-	more := min(bytes, r.of.of.limit) - r.held
+	more := min(bytes, r.of.most()) - r.held
 	if more <= 0 {
 		return nil
 	}
@@ -167,7 +170,7 @@ func (r *readRoom) keep(bytes int) {
 // reserve releases the room and waits for one of the given size.
 func (r *readRoom) reserve(ctx context.Context, bytes int) error {
 	r.release()
-	bytes = min(bytes, r.of.of.limit)
+	bytes = min(bytes, r.of.most())
 	if err := r.of.take(ctx, bytes); err != nil {
 		return ended(ctx, "waiting for other reads")
 	}
@@ -180,12 +183,14 @@ func (s *Server) read(ctx context.Context, c *connection, r *keelstatepb.ReadReq
 	if r.GetWaitMs() != 0 {
 		return nil, 0, base.Invalid("wait_ms", "a read in a stream or a routed one cannot wait; use State/Read at the shard's leader")
 	}
-	out, bytes, _, err := s.readReply(ctx, c, r)
+	out, bytes, _, err := s.readReply(ctx, &c.answers, r)
 	return out, bytes, err
 }
 
 // readReply is read that also returns state.GroupAnswer.Await.
-func (s *Server) readReply(ctx context.Context, c *connection, r *keelstatepb.ReadRequest) (*keelstatepb.ReadResult, int, func(context.Context), error) {
+func (s *Server) readReply(
+	ctx context.Context, of holder, r *keelstatepb.ReadRequest,
+) (*keelstatepb.ReadResult, int, func(context.Context), error) {
 	req, err := readRequest(r)
 	if err == nil {
 		err = cmp.Or(s.authorizeRead(ctx, req), s.checkGroupRead(r))
@@ -199,7 +204,7 @@ func (s *Server) readReply(ctx context.Context, c *connection, r *keelstatepb.Re
 		}
 		defer s.background.end()
 	}
-	room := readRoom{of: &c.answers}
+	room := readRoom{of: of}
 	defer room.release()
 	req.Room = room.grow
 	want := expectedBytes(r)
@@ -407,7 +412,7 @@ func (v *stateService) scan(ctx context.Context, r *keelstatepb.ScanRequest, str
 		if n > 0 || page.Cursor != nil || !more {
 			bytes := proto.Size(page)
 			room.keep(bytes)
-			if err := v.s.sendWithin(func() error { return c.send(stream, page, bytes) }); err != nil {
+			if err := v.s.sendWithin(func() error { return c.send(stream, room.of, page, bytes) }); err != nil {
 				return err
 			}
 		}

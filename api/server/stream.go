@@ -257,7 +257,7 @@ func (v *stateService) WriteStream(stream grpc.BidiStreamingServer[keelstatepb.W
 		for i := range batch {
 			out.Results[i] = batch[i].value
 		}
-		return p.conn.send(stream, out, resultBytes(batch))
+		return p.conn.send(stream, &p.conn.answers, out, resultBytes(batch))
 	})
 }
 
@@ -352,7 +352,7 @@ func (v *stateService) ReadStream(stream grpc.BidiStreamingServer[keelstatepb.Re
 		for i := range batch {
 			out.Results[i] = batch[i].value
 		}
-		return p.conn.send(stream, out, resultBytes(batch))
+		return p.conn.send(stream, &p.conn.answers, out, resultBytes(batch))
 	})
 }
 
