@@ -244,7 +244,11 @@ func (n *Node) deleteCheckpoint(ctx context.Context, number uint64, txn func(v *
 	if err != nil {
 		return err
 	}
-	_, err = s.Update(ctx, func(v *meta.View) (broadcast.Txn, error) { return txn(v, n.wallMs(), number) })
+	gone := func(v *meta.View) bool { return v.Checkpoint(number) == nil }
+	_, err = s.UpdateOnce(ctx, func(v *meta.View) (system.Change, error) {
+		deletion, err := txn(v, n.wallMs(), number)
+		return system.Change{Txn: deletion, ID: number, Applied: gone}, err
+	})
 	if err != nil {
 		return fmt.Errorf("deleting checkpoint %d: %w", number, err)
 	}

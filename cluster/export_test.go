@@ -379,23 +379,36 @@ func (n *Node) CalledByMember() bool {
 	return called
 }
 
-// MuteUploadReports makes this node record the reports of other nodes' uploads and not answer them.
-func (n *Node) MuteUploadReports() {
+// InterceptProposals passes the encoded transactions that other nodes send to this system leader through f.
+// The sender gets the error of f, or else the result of commit.
+func (n *Node) InterceptProposals(f func(ctx context.Context, txn []byte, commit func() error) error) {
 	n.transport.Handle(system.MethodPropose, func(ctx context.Context, _ base.NodeID, req []byte) ([]byte, error) {
-		cmd, err := broadcast.DecodeCommand(req)
+		cmd, err := broadcast.DecodeCommand(bytes.Clone(req))
 		if err != nil {
 			return nil, err
 		}
-		res, err := n.system.Load().Propose(ctx, broadcast.Txn{Conditions: cmd.Conditions, Then: cmd.Then})
-		if err != nil {
-			return nil, err
-		}
-		if bytes.Contains(req, []byte(`"`+meta.CheckpointShardUploaded+`"`)) {
-			<-ctx.Done()
-		}
-		return json.Marshal(res)
+		var res broadcast.Result
+		err = f(ctx, req, func() (err error) {
+			res, err = n.system.Load().Propose(n.ctx, broadcast.Txn{Conditions: cmd.Conditions, Then: cmd.Then})
+			return err
+		})
+		return jsonReply(res, err)
 	})
 }
+
+// MuteUploadReports makes this node record the reports of other nodes' uploads and not answer them.
+func (n *Node) MuteUploadReports() {
+	n.InterceptProposals(func(ctx context.Context, txn []byte, commit func() error) error {
+		err := commit()
+		if err == nil && bytes.Contains(txn, []byte(`"`+meta.CheckpointShardUploaded+`"`)) {
+			<-ctx.Done()
+		}
+		return err
+	})
+}
+
+// HandOverSystem makes another node lead the system group.
+func (n *Node) HandOverSystem(ctx context.Context) error { return n.system.Load().TransferAway(ctx) }
 
 // HoldForRecovery does what the coordinator of a recovery asks of a survivor before its last survey.
 func (n *Node) HoldForRecovery(incarnation base.Incarnation, muted ...base.GroupID) error {
@@ -404,4 +417,10 @@ func (n *Node) HoldForRecovery(incarnation base.Incarnation, muted ...base.Group
 		_, err = n.recovery.Serve(n.ctx, n.opts.NodeID, call)
 	}
 	return err
+}
+
+// DiskIsFull says whether the node has found its disk short of room.
+func (n *Node) DiskIsFull() bool {
+	_, full := n.disk.Room()
+	return full
 }

@@ -126,7 +126,7 @@ func (c *changelog) announced(prior uint64) *lineage {
 func (r *Shard) beginChangelog(cp *meta.Checkpoint, attempt uint64, m *snapshot.Manifest, h *raftfsm.Header) {
 	switch {
 	case cp == nil || cp.Savepoint: // its files are not for others
-	case !cp.Changelog, h.AppliedIndex <= r.replayed: // the report may be the earlier process's, of other files
+	case !cp.Changelog, h.AppliedIndex <= r.replayed: // after a restart, the next checkpoint stores files
 		r.changelog.set(nil)
 	default:
 		r.changelog.set(&lineage{base: m, attempt: attempt, dropped: h.Dropped})

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/keelstate/keelstate/broadcast"
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster/internal/system"
 	"github.com/keelstate/keelstate/internal/base"
@@ -16,18 +15,9 @@ import (
 func (n *Manager) StartCheckpoint(ctx context.Context, s *system.System, savepoint bool) (number uint64, err error) {
 	for {
 		changed, running := n.host.Changed(), false
-		_, err := s.Update(ctx, func(v *meta.View) (broadcast.Txn, error) {
+		number, err := s.UpdateOnce(ctx, func(v *meta.View) (system.Change, error) {
 			running = v.RunningCheckpoint() != nil || v.ChangingRanges() != nil
-			if v.Cluster() == nil || len(v.Shards()) == 0 {
-				return broadcast.Txn{}, base.ErrNotReady
-			}
-			spec := n.checkpointSpec(v, false)
-			spec.Savepoint = savepoint
-			txn, c, err := meta.StartCheckpointTxn(v, n.host.WallMs(), spec)
-			if err == nil {
-				number = c.Number
-			}
-			return txn, err
+			return n.checkpointStart(v, savepoint)
 		})
 		if err == nil {
 			return number, nil
@@ -55,24 +45,45 @@ func (n *Manager) StartCheckpoint(ctx context.Context, s *system.System, savepoi
 	}
 }
 
+// checkpointStart builds the start of a checkpoint. The record names no caller, so it is known by its
+// number, kind and millisecond. One that another caller started with all of these holds the same writes.
+func (n *Manager) checkpointStart(v *meta.View, savepoint bool) (system.Change, error) {
+	if v.Cluster() == nil || len(v.Shards()) == 0 {
+		return system.Change{}, base.ErrNotReady
+	}
+	spec := n.checkpointSpec(v, false)
+	spec.Savepoint = savepoint
+	txn, want, err := meta.StartCheckpointTxn(v, n.host.WallMs(), spec)
+	if err != nil {
+		return system.Change{}, err
+	}
+	return system.Change{Txn: txn, ID: want.Number, Applied: func(v *meta.View) bool {
+		c := v.Checkpoint(want.Number)
+		return c != nil && c.CreatedMs == want.CreatedMs && c.Savepoint == savepoint && !c.Automatic
+	}}, nil
+}
+
 // StartRollback starts a rollback, or finds the one that the request is one with.
 func (n *Manager) StartRollback(ctx context.Context, s *system.System, start meta.RollbackStart) (id uint64, err error) {
 	for {
 		changed := n.host.Changed()
 		opening := uint64(0)
-		_, err := s.Update(ctx, func(v *meta.View) (broadcast.Txn, error) {
+		id, err := s.UpdateOnce(ctx, func(v *meta.View) (system.Change, error) {
 			opening = 0
 			if r := v.RunningRollback(); r != nil && r.Checkpoint == start.Checkpoint {
-				if id = r.ID; !r.Opening() {
-					return broadcast.Txn{}, nil
+				if !r.Opening() {
+					return system.Change{ID: r.ID}, nil
 				}
 				opening = r.ID
 			}
 			txn, op, err := meta.StartRollbackTxn(v, n.host.WallMs(), start)
-			if err == nil {
-				id = op.ID
+			if err != nil {
+				return system.Change{}, err
 			}
-			return txn, err
+			return system.Change{Txn: txn, ID: op.ID, Applied: func(v *meta.View) bool {
+				r := v.Rollback(op.ID)
+				return r != nil && r.Checkpoint == start.Checkpoint
+			}}, nil
 		})
 		if err == nil || opening == 0 || !errors.Is(err, base.ErrConflict) {
 			return id, err

@@ -172,6 +172,9 @@ func (r *Shard) beginUpload(b raftfsm.Barrier) {
 		case ctx.Err() != nil:
 			r.metrics.Upload("abandoned")
 			r.Logger.Info("an upload was given up: its checkpoint has ended", "checkpoint", b.Number)
+		case errors.Is(err, base.ErrConflict) && r.reported(b) != nil:
+			r.metrics.Upload("abandoned")
+			r.Logger.Info("an upload was given up: the shard was uploaded before a restart", "checkpoint", b.Number)
 		default:
 			_ = r.host.Suspect(err)
 			r.metrics.Upload("failed")
@@ -290,22 +293,30 @@ func (r *Shard) report(ctx context.Context, c *cut, m *snapshot.Manifest, up *sn
 	err := r.node.tellCheckpoint(ctx, b.Number, func(v *meta.View) (broadcast.Txn, error) {
 		return meta.ReportUploadedTxn(v, r.node.host.WallMs(), b.Number, r.ID, b.Attempt, rep, last, up.Reused)
 	})
-	if err != nil && !r.reported(b) {
+	if err != nil {
+		// The report may complete the checkpoint, which cancels the upload, before its own answer is back.
+		if have := r.reported(b); have != nil && *have == rep {
+			err = nil
+		}
+	}
+	if err != nil {
 		return fmt.Errorf("reporting an upload: %w", err)
 	}
 	r.Logger.Info("uploaded a shard for a checkpoint", "checkpoint", b.Number, "bytes", up.FullBytes, "new", up.NewBytes, "took", took)
 	return nil
 }
 
-// reported looks in the metadata for the report of an attempt. It may complete the
-// checkpoint, which cancels the upload, before its own answer is back.
-func (r *Shard) reported(b raftfsm.Barrier) bool {
+// reported returns the report of an attempt that the metadata have, or nil. A barrier that is
+// replayed has the same attempt, so the report may be an earlier process's, of other objects.
+func (r *Shard) reported(b raftfsm.Barrier) *meta.ShardReport {
 	v, err := r.node.metaView()
 	if err != nil {
-		return false
+		return nil
 	}
-	s := v.CheckpointShard(b.Number, r.ID)
-	return s != nil && s.Attempt == b.Attempt && s.State == meta.CheckpointShardUploaded
+	if s := v.CheckpointShard(b.Number, r.ID); s != nil && s.Attempt == b.Attempt {
+		return s.Report
+	}
+	return nil
 }
 
 // registered converts what an upload stored for the registry.

@@ -413,8 +413,16 @@ const maxRebuilds = 20
 
 // Update builds a transaction from a view that is linearizable at the call and
 // proposes it, again from a newer view when a condition failed. build returns an
-// empty transaction when there is nothing to do.
+// empty transaction when there is nothing to do. If it would not do so after its
+// own transaction, use UpdateOnce.
 func (s *System) Update(ctx context.Context, build func(*meta.View) (broadcast.Txn, error)) (base.Revision, error) {
+	return s.update(ctx, build, func() {})
+}
+
+// update is Update that calls inDoubt when the outcome of the newest transaction is unknown.
+func (s *System) update(
+	ctx context.Context, build func(*meta.View) (broadcast.Txn, error), inDoubt func(),
+) (base.Revision, error) {
 	v, err := s.Sync(ctx)
 	if err != nil {
 		return 0, err
@@ -431,7 +439,9 @@ func (s *System) Update(ctx context.Context, build func(*meta.View) (broadcast.T
 		if err == nil {
 			return res.Revision, nil
 		}
-		if !errors.Is(err, base.ErrPrecondition) && base.OutcomeOf(err) != base.OutcomeUnknown {
+		if base.OutcomeOf(err) == base.OutcomeUnknown {
+			inDoubt()
+		} else if !errors.Is(err, base.ErrPrecondition) {
 			return v.Revision(), err
 		}
 		// After an unknown outcome too: the conditions of the rebuilt
