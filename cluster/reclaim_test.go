@@ -204,15 +204,6 @@ func fullWhen(full *atomic.Bool) func(int, *cluster.Options) {
 	}
 }
 
-func (k *kit) appliedOn(node int, shard base.GroupID) uint64 {
-	for _, g := range (&members{k, 0}).groupsOn(node) {
-		if g.Group == shard {
-			return g.Applied
-		}
-	}
-	return 0
-}
-
 func TestAFullDiskCutsTheLogAndAllowsACompaction(t *testing.T) {
 	t.Parallel()
 	var full atomic.Bool
@@ -236,14 +227,6 @@ func TestAFullDiskCutsTheLogAndAllowsACompaction(t *testing.T) {
 		})
 	}
 	k.mustWrite(clears...)
-	// A replica that has committed the clears but not yet applied them would keep the values.
-	var cleared uint64
-	for _, i := range k.Running() {
-		cleared = max(cleared, k.appliedOn(i, 1))
-	}
-	for _, i := range k.Running() {
-		eventually(t, "the clears are applied", func() bool { return k.appliedOn(i, 1) >= cleared })
-	}
 	if a, b, err := k.Node(0).CompactShard(k.ctx(), 1); err != nil || b > a/10 {
 		t.Fatal(a, b, err)
 	}

@@ -71,12 +71,23 @@ func (n *Node) spreadTTLOver(ctx context.Context, v *meta.View, rev base.Revisio
 // have applied before it. Without a leader it returns 0, and less may be removed.
 func (n *Node) settleShard(ctx context.Context, shard base.GroupID) uint64 {
 	v, err := n.metaView()
-	if err != nil || !slices.ContainsFunc(v.States(), func(d *meta.Declaration) bool { return d.TTL.Used() }) {
-		return 0
-	}
-	index, err := n.callExpiry(ctx, replica.Request{Group: shard, Settle: true})
-	if err != nil {
+	if err == nil && slices.ContainsFunc(v.States(), func(d *meta.Declaration) bool { return d.TTL.Used() }) {
+		index, err := n.callExpiry(ctx, replica.Request{Group: shard, Settle: true})
+		if err == nil {
+			return index
+		}
 		n.logger.Warn("logging the time before a compaction", "group", shard.String(), "error", err)
+	}
+	// A read index needs no new entry in the log, so a full disk does not prevent it.
+	ctx, cancel := context.WithTimeout(ctx, replica.CompactPatience)
+	defer cancel()
+	var index uint64
+	err = n.onLeader(ctx, shard, func(node base.NodeID) error {
+		return n.callShard(ctx, node, methodReadIndex, replica.Request{Group: shard}, &index)
+	})
+	if err != nil {
+		n.logger.Warn("compacting without a leader's index; recently removed data may stay",
+			"group", shard.String(), "error", err)
 	}
 	return index
 }

@@ -2,6 +2,7 @@ package raftfsm_test
 
 import (
 	"errors"
+	"slices"
 	"testing"
 
 	"github.com/keelstate/keelstate/engine"
@@ -83,6 +84,7 @@ func TestViewOfADroppedFamilyNeverLies(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+			r.ok(r.command(raftfsm.AppendHashMark(nil, 2))) // the first has no view any more
 			v := r.view()
 			defer v.Close()
 			r.ok(r.command(raftfsm.AppendDrop(nil, []engine.FamilyID{valueID})))
@@ -100,11 +102,13 @@ func TestViewOfADroppedFamilyNeverLies(t *testing.T) {
 			if err == nil && string(a.Value) != "1" {
 				t.Errorf("the view reads %+v", a)
 			}
-			h, hashErr := r.m.HashAt(t.Context(), 1)
-			if hashErr == nil {
-				if diff, err := want.Diff(h); err != nil || len(diff) > 0 {
-					t.Errorf("groups %v differ: %v", diff, err)
+			hashErr := r.m.SettleMarks(t.Context())
+			if h, err := r.m.HashAt(t.Context(), 2); hashErr != nil {
+				if again := r.m.SettleMarks(t.Context()); again != nil || !errors.Is(err, base.ErrNotFound) {
+					t.Errorf("a mark that cannot be hashed is kept: %v, %v", again, err)
 				}
+			} else if err != nil || !slices.Equal(h.Content, want.Content) || !slices.Equal(h.Op, want.Op) {
+				t.Errorf("the hashes differ: %v", err)
 			}
 			t.Logf("read: %v; hash: %v", err, hashErr)
 		})

@@ -2,7 +2,9 @@ package raftfsm
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/keelstate/keelstate/engine/state"
@@ -19,7 +21,7 @@ type hashMark struct {
 	refs   int
 
 	mu sync.Mutex
-	// report replaces the view in a shard with a TTL, where a view holds back cleanup.
+	// report replaces the view, which keeps compactions from freeing space.
 	report *HashReport
 }
 
@@ -138,17 +140,25 @@ func (m *Machine) dropMarks() {
 	}
 }
 
-// HashAt computes the hashes at a mark that was applied. It reads the whole
-// shard, on the caller's goroutine. A mark that was not applied here, or whose
-// view is not kept any more, is base.ErrNotFound.
+// HashAt computes the hashes at a mark that was applied. The first call reads the
+// whole shard, on the caller's goroutine. A mark that was not applied here, or that
+// is not kept any more, is base.ErrNotFound.
 func (m *Machine) HashAt(ctx context.Context, id uint64) (*HashReport, error) {
 	mark := m.findMark(id)
 	if mark == nil {
 		return nil, fmt.Errorf("hashing at mark %d: no view of it is kept: %w", id, base.ErrNotFound)
 	}
 	defer m.releaseMark(mark)
+	return mark.hash(ctx)
+}
+
+func (mark *hashMark) hash(ctx context.Context) (*HashReport, error) {
 	mark.mu.Lock()
 	defer mark.mu.Unlock()
+	id := mark.id
+	if err := ctx.Err(); err != nil {
+		return nil, fmt.Errorf("hashing at mark %d: %w", id, err)
+	}
 	if mark.report != nil {
 		return mark.report, nil
 	}
@@ -161,11 +171,39 @@ func (m *Machine) HashAt(ctx context.Context, id uint64) (*HashReport, error) {
 	if r.Content, err = v.HashAll(ctx); err != nil {
 		return nil, fmt.Errorf("hashing at mark %d: %w", id, err)
 	}
-	if len(v.Expiring()) > 0 {
-		mark.report = r
-		v.Close()
-	}
+	mark.report = r
+	v.Close()
 	return r, nil
+}
+
+// SettleMarks closes the views of all kept marks by computing their hashes, which HashAt
+// then returns. A mark that cannot be hashed is dropped, unless the context has ended.
+func (m *Machine) SettleMarks(ctx context.Context) (failed error) {
+	m.mu.Lock()
+	marks := slices.Clone(m.mu.marks)
+	for _, mark := range marks {
+		mark.refs++
+	}
+	m.mu.Unlock()
+	for _, mark := range marks {
+		_, err := mark.hash(ctx)
+		if err != nil && ctx.Err() == nil {
+			m.forgetMark(mark)
+		}
+		m.releaseMark(mark)
+		failed = errors.Join(failed, err)
+	}
+	return failed
+}
+
+// forgetMark gives up the machine's reference to a mark. The caller holds another.
+func (m *Machine) forgetMark(mark *hashMark) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if i := slices.Index(m.mu.marks, mark); i >= 0 {
+		m.mu.marks = slices.Delete(m.mu.marks, i, i+1)
+		mark.refs--
+	}
 }
 
 // HasMarks says whether any hash mark is kept.

@@ -22,7 +22,7 @@ type Options struct {
 	MaxTailBytes int
 	// NewTailFile makes a file for the other writes. Without it, a full Tail fails.
 	NewTailFile func() (TailFile, error)
-	// HashMarks is how many of the newest hash marks keep their view. Default 4.
+	// HashMarks is how many of the newest hash marks are kept. Default 4.
 	HashMarks int
 	// OnBarrier is called on the apply goroutine when a barrier was passed, while
 	// the store holds exactly the entries up to it. After a restart it may be

@@ -22,7 +22,7 @@ type Request struct {
 	Group base.GroupID `json:"group"`
 	Mark  uint64       `json:"mark,omitempty"`
 	To    base.NodeID  `json:"to,omitempty"`
-	// These are set only if a state has a TTL; see ServeExpiry. MethodReadIndex sets Applied too.
+	// The first two are set only if a state has a TTL; see ServeExpiry. Applied is for Compact and ServeReadIndex.
 	Revision base.Revision `json:"revision,omitempty"`
 	Settle   bool          `json:"settle,omitempty"`
 	Applied  uint64        `json:"applied,omitempty"`
@@ -53,9 +53,6 @@ func (r *Replica) waitMark(ctx context.Context, mark uint64) error {
 	return r.machine.WaitMark(ctx, mark)
 }
 
-// markKept is how long the views of hash marks are kept after their last use.
-const markKept = 2 * time.Minute
-
 // hashWait bounds how long a replica waits to reach a hash mark.
 const hashWait = 30 * time.Second
 
@@ -69,7 +66,6 @@ func (r *Replica) HashAt(ctx context.Context, q Request) (*Hash, error) {
 	if err := r.Healthy(); err != nil {
 		return nil, err
 	}
-	r.hashedAt.Set(time.Now())
 	report, err := r.machine.HashAt(ctx, mark)
 	if errors.Is(err, base.ErrNotFound) {
 		_, lerr := r.Leading()
@@ -115,14 +111,37 @@ func (r *Replica) SnapshotNow(ctx context.Context) (*Sizes, error) {
 	return s, nil
 }
 
+// CompactPatience is how long a compaction waits for a leader, or for a replica that applies nothing.
+const CompactPatience = 3 * time.Second
+
+// catchUpToCompact waits for an index as long as the replica advances. One that stalls is compacted
+// as it is, because it may need the room.
+func (r *Replica) catchUpToCompact(ctx context.Context, index uint64) error {
+	for {
+		before := r.machine.Header().AppliedIndex
+		waiting, cancel := context.WithTimeout(ctx, CompactPatience)
+		err := r.machine.WaitApplied(waiting, index)
+		cancel()
+		if ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded) {
+			return err
+		}
+		if r.machine.Header().AppliedIndex == before {
+			r.Logger.Warn("compacting a replica that is behind; compact again when it has caught up",
+				"applied", before, "wanted", index)
+			return nil
+		}
+	}
+}
+
 // Compact compacts the store once an index is applied, and returns its size before and after.
 func (r *Replica) Compact(ctx context.Context, applied uint64) (*Sizes, error) {
-	if err := r.machine.WaitApplied(ctx, applied); err != nil {
+	if err := r.catchUpToCompact(ctx, applied); err != nil {
 		return nil, err
 	}
 	if _, full := r.host.DiskRoom(); full {
 		return r.compactOnFullDisk(ctx)
 	}
+	r.closeMarkViews(ctx)
 	store, release, err := r.machine.Store()
 	if err != nil {
 		return nil, err

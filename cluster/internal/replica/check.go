@@ -58,10 +58,7 @@ func (r *Replica) check(v *meta.View) {
 	if _, err := r.machine.DurableIndex(); err != nil {
 		r.Logger.Warn("reading the durable index", "error", err)
 	}
-	if age, marked := r.hashedAt.Age(time.Now()); marked && age > markKept {
-		r.hashedAt.Clear()
-		r.machine.ReleaseMarks()
-	}
+	r.checkMarks()
 	r.replaceBloatedSnapshot()
 	r.checkExpiry()
 	r.checkBranched()

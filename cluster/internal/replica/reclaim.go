@@ -139,6 +139,9 @@ func (r *Replica) reclaim(ctx context.Context, families []engine.FamilyID) (*Siz
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
+	if len(families) > 0 {
+		r.closeMarkViews(ctx)
+	}
 	var all *Sizes
 	for {
 		round, err := r.compactFamilies(ctx, families)

@@ -70,8 +70,8 @@ type Replica struct {
 	feeding    feeding
 	// keptBytes is the size of the log after the last snapshot.
 	keptBytes atomic.Uint64
-	// hashedAt is when a hash mark was last used; not set: no marks.
-	hashedAt raftgroup.Moment
+	// markViews is what checkMarks remembers.
+	markViews markViews
 	// purging counts the looks in which an idle leader still proposes ticks, for
 	// dropped families to go; owned by the check loop.
 	purging int

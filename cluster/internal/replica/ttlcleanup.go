@@ -74,9 +74,6 @@ func (r *Replica) checkExpiry() {
 	if len(states) == 0 {
 		return
 	}
-	if r.machine.HasMarks() { // a mark that nobody asks for must not hold back cleanup
-		r.hashedAt.SetFirst(time.Now().Add(hashWait - markKept))
-	}
 	if _, err := r.machine.PublishHorizons(); err != nil {
 		r.Logger.Warn("updating the compaction filter", "error", err)
 	}
