@@ -212,6 +212,11 @@ void ks_release_free_memory(void);
 // For tests: keeps RocksDB in the whole process from compacting by itself, or lets
 // it go on; returns when it is so.
 void ks_hold_compactions_for_test(int hold);
+// For tests: RocksDB's own compactions pause after they have picked their files, while the
+// bit of their output level is set.
+void ks_pause_compactions_for_test(ks_store* s, uint32_t levels);
+// For tests: how many compactions are paused, and how often a manual one has waited for another.
+void ks_compaction_waits_for_test(ks_store* s, uint64_t* paused, uint64_t* waits);
 // For tests: one fact about each object, as C++ sees it through the C handle. The
 // receiver frees the text by free().
 char* ks_describe_for_test(void* options, void* db, void* family, void* snapshot, void* batch);

@@ -27,6 +27,10 @@ static const uint64_t kChunkBytes = 512 << 20;
 static const auto kBusyWait = std::chrono::milliseconds(100);
 static const int kBusyTries = 6000;
 
+// Bounds the passes over one level. Beside a writer that keeps RocksDB compacting into a level,
+// each pass may lose its files again.
+static const int kLevelPasses = 16;
+
 uint64_t NewestFile(const Family& f) {
   rocksdb::ColumnFamilyMetaData meta;
   f.db->GetColumnFamilyMetaData(f.handle, &meta);
@@ -124,25 +128,34 @@ static Status AwaitRunning(ks_store* s, const Family& f) {
   return Status::Aborted("another compaction does not end");
 }
 
-// Moves all files of a family that exist now down to the last level that has any,
-// and writes the older ones of that level anew.
+// A pass takes the files that exist when it begins, so that it ends beside a writer. RocksDB may
+// meanwhile merge some of them into a new file of the same level. Sequence numbers survive that,
+// so they tell whether another pass is needed.
+Status CompactLevels(const Family& f, const LevelStep& step) {
+  const uint64_t begun = NewestFile(f), sequence = f.db->GetLatestSequenceNumber();
+  const auto hasOldRows = [sequence](const rocksdb::SstFileMetaData& file) { return file.smallest_seqno <= sequence; };
+  for (int from = 0; from < f.db->NumberLevels(f.handle); from++) {
+    for (int pass = 0; pass < kLevelPasses; pass++) {
+      rocksdb::ColumnFamilyMetaData meta;
+      f.db->GetColumnFamilyMetaData(f.handle, &meta);
+      const auto& files = meta.levels[from].files;
+      if (std::none_of(files.begin(), files.end(), hasOldRows)) break;
+      const int to = LevelBelow(meta, from);
+      // What has just been moved to the last level is new already.
+      const uint64_t newest = to == from ? begun : NewestFile(f);
+      const Status st =
+          step(from, to, [newest](const rocksdb::SstFileMetaData& file) { return file.file_number <= newest; });
+      if (!st.ok() || to == from) return st;
+    }
+  }
+  return Status::OK();
+}
+
 static Status CompactFamily(ks_store* s, const Family& f) {
   if (Status st = AwaitRunning(s, f); !st.ok()) return st;
   if (IsTight(f)) return CompactTightly(s, f);
-  const uint64_t begun = NewestFile(f);
-  for (int from = 0; from < f.db->NumberLevels(f.handle); from++) {
-    rocksdb::ColumnFamilyMetaData meta;
-    f.db->GetColumnFamilyMetaData(f.handle, &meta);
-    if (meta.levels[from].files.empty()) continue;
-    int to = LevelBelow(meta, from);
-    // What has just been moved to the last level is new already: what is written
-    // has higher numbers, so that each level ends.
-    const uint64_t newest = to == from ? begun : NewestFile(f);
-    Status st = CompactLevel(s, f, from, to, false,
-                             [newest](const rocksdb::SstFileMetaData& file) { return file.file_number <= newest; });
-    if (!st.ok() || to == from) return st;
-  }
-  return Status::OK();
+  return CompactLevels(
+      f, [&](int from, int to, const Wanted& wanted) { return CompactLevel(s, f, from, to, false, wanted); });
 }
 
 }  // namespace keelstate
@@ -154,4 +167,11 @@ extern "C" ks_status ks_compact(ks_store* s, ks_family* f) {
     Status st = CompactFamily(s, *f);
     return st.IsColumnFamilyDropped() ? OK() : FromRocks(st);
   });
+}
+
+extern "C" void ks_pause_compactions_for_test(ks_store* s, uint32_t levels) { s->watch->Pause(levels); }
+
+extern "C" void ks_compaction_waits_for_test(ks_store* s, uint64_t* paused, uint64_t* waits) {
+  *paused = s->watch->paused.load();
+  *waits = s->watch->waits.load();
 }

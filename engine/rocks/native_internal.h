@@ -83,13 +83,17 @@ class Watch : public rocksdb::EventListener {
   ks_status Error();
   // AwaitCompaction returns when a compaction has ended, or after the time.
   void AwaitCompaction(std::chrono::milliseconds atMost);
+  // See ks_pause_compactions_for_test.
+  void Pause(uint32_t levels);
 
+  std::atomic<uint64_t> paused{0}, waits{0};  // see ks_compaction_waits_for_test
   std::atomic<uint64_t> last_flush_micros{0};
   std::atomic<uint64_t> range_deletions{0};  // see ks_range_deletions
   std::atomic<rocksdb::DB*> db{nullptr};  // once it is open
 
  private:
   bool WritesStopped();
+  void WaitWhilePaused(int level);
 
   std::atomic<int64_t> begun_{0};
   std::atomic<bool> failed_{false};
@@ -97,6 +101,7 @@ class Watch : public rocksdb::EventListener {
   std::string error_;
   std::condition_variable compacted_;
   uint64_t compactions_ = 0;
+  uint32_t paused_levels_ = 0;
 };
 
 }  // namespace keelstate
@@ -142,6 +147,13 @@ using RoomCheck = std::function<rocksdb::Status(const std::vector<std::string>& 
 // have such files.
 rocksdb::Status CompactLevel(ks_store* s, const Family& f, int from, int to, bool single, const Wanted& wanted,
                              const RoomCheck& room = nullptr);
+
+// Compacts the wanted files of a level into the level `to`, or into an empty one above it.
+using LevelStep = std::function<rocksdb::Status(int from, int to, const Wanted& wanted)>;
+
+// Moves all rows that are in files now down to the last level that has any, and writes the
+// older files of that level anew.
+rocksdb::Status CompactLevels(const Family& f, const LevelStep& step);
 
 // The next level with files; the last level for files of level 0 that are alone;
 // the level itself if it is the lowest with files.

@@ -80,6 +80,7 @@ static const int kCompactionNiceness = 10;
 void Watch::OnCompactionBegin(rocksdb::DB*, const rocksdb::CompactionJobInfo& info) {
   // One that was asked for runs on the caller's thread, which is not ours.
   if (info.compaction_reason == rocksdb::CompactionReason::kManualCompaction) return;
+  WaitWhilePaused(info.output_level);
   // The pool's threads run nothing else, and start others at the opening only: none
   // inherits this.
   static thread_local bool lowered = false;
@@ -100,7 +101,21 @@ void Watch::OnCompactionCompleted(rocksdb::DB*, const rocksdb::CompactionJobInfo
 void Watch::AwaitCompaction(std::chrono::milliseconds atMost) {
   std::unique_lock<std::mutex> lock(mu_);
   const uint64_t before = compactions_;
+  waits++;
   compacted_.wait_for(lock, atMost, [&] { return compactions_ != before; });
+}
+
+void Watch::Pause(uint32_t levels) {
+  std::lock_guard<std::mutex> lock(mu_);
+  paused_levels_ = levels;
+  compacted_.notify_all();
+}
+
+void Watch::WaitWhilePaused(int level) {
+  std::unique_lock<std::mutex> lock(mu_);
+  paused++;
+  compacted_.wait(lock, [&] { return (paused_levels_ >> level & 1) == 0; });
+  paused--;
 }
 
 ks_status Watch::Error() {

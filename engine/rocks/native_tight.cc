@@ -94,24 +94,18 @@ uint64_t OutputBytes(const Family& f, const Keys& names, int from, int to) {
   return bytes;
 }
 
-Status CompactLevels(ks_store* s, const Family& f) {
-  const uint64_t begun = NewestFile(f), spared = FreeBytes(f) / 4;
-  for (int from = 0; from < f.db->NumberLevels(f.handle); from++) {
+Status CompactInSmallSteps(ks_store* s, const Family& f) {
+  const uint64_t spared = FreeBytes(f) / 4;
+  return CompactLevels(f, [&](int from, int to, const Wanted& wanted) {
     rocksdb::ColumnFamilyMetaData meta;
     f.db->GetColumnFamilyMetaData(f.handle, &meta);
-    if (meta.levels[from].files.empty()) continue;
-    int to = LevelBelow(meta, from);
     if (from == 0 && to > 1 && !meta.levels[to].files.empty()) to--;  // an empty level, where it is only cut
-    const uint64_t newest = to == from ? begun : NewestFile(f);
-    const Wanted older = [newest](const SstFileMetaData& file) { return file.file_number <= newest; };
-    const Status st = CompactLevel(s, f, from, to, true, older, [&](const Keys& files) {
+    return CompactLevel(s, f, from, to, true, wanted, [&](const Keys& files) {
       const uint64_t need = OutputBytes(f, files, from, to) + spared, free = FreeBytes(f);
       if (need <= free) return Status::OK();
       return Status::NoSpace(std::to_string(free) + " bytes are free, " + std::to_string(need) + " may be needed");
     });
-    if (!st.ok() || to == from) return st;
-  }
-  return Status::OK();
+  });
 }
 
 }  // namespace
@@ -132,7 +126,7 @@ Status CompactTightly(ks_store* s, const Family& f) {
   auto cuts = std::make_shared<Keys>();
   for (auto& file : meta.levels.back().files) cuts->push_back(file.smallestkey);
   std::atomic_store(&f.switches->cuts, std::shared_ptr<const Keys>(cuts));
-  const Status st = CompactLevels(s, f);
+  const Status st = CompactInSmallSteps(s, f);
   std::atomic_store(&f.switches->cuts, std::shared_ptr<const Keys>());
   return st;
 }

@@ -54,6 +54,22 @@ func holdCompactions() (release func()) {
 	return func() { C.ks_hold_compactions_for_test(0) }
 }
 
+// pauseCompactions makes RocksDB's own compactions into these levels wait once they have
+// picked their files, and lets all others continue.
+func (s *Store) pauseCompactions(levels ...int) {
+	var bits C.uint32_t
+	for _, level := range levels {
+		bits |= 1 << level
+	}
+	C.ks_pause_compactions_for_test(s.c, bits)
+}
+
+// compactionWaits returns how many compactions are paused, and how often a manual one has waited.
+func (s *Store) compactionWaits() (paused, waits uint64) {
+	C.ks_compaction_waits_for_test(s.c, (*C.uint64_t)(&paused), (*C.uint64_t)(&waits))
+	return paused, waits
+}
+
 // nativeDescribe reads one fact about each object in C++, through its C handle.
 func nativeDescribe(o *grocksdb.Options, db *grocksdb.DB, f *grocksdb.ColumnFamilyHandle, v *grocksdb.Snapshot, b *grocksdb.WriteBatch) string {
 	text := C.ks_describe_for_test(*cHandle(o), *cHandle(db), *cHandle(f), *cHandle(v), *cHandle(b))
