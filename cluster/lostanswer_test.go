@@ -6,6 +6,7 @@ import (
 	"errors"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -82,7 +83,9 @@ func TestOneCallStartsOneCheckpoint(t *testing.T) {
 			k.noError(p.commit())
 			k.mustCreate()
 		}, 1},
-		"another caller gets its number": {func(k lostAnswerKit, _ heldProposal) {
+		"a later caller gets its number": {func(k lostAnswerKit, _ heldProposal) {
+			sent := time.Now() // starts of one number, kind and millisecond count as the same
+			eventually(k.t, "the clock advances", func() bool { return time.Since(sent) > time.Millisecond })
 			k.noError(k.saveAt(k.leader, new(uint64)))
 		}, 2},
 		"the request arrives late": {func(k lostAnswerKit, p heldProposal) {
