@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/keelstate/keelstate/engine"
@@ -392,7 +393,13 @@ func (v *ReadView) Scan(q *state.ScanQuery) ([]state.ScanItem, []byte, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	return v.layout.Scan(v.visible(d), d, q)
+	items, next, err := v.layout.Scan(v.visible(d), d, q)
+	if q.Holders { // a branch of another incarnation is closed, also before the sweeper has removed it
+		items = slices.DeleteFunc(items, func(it state.ScanItem) bool {
+			return !it.Holder.IsMark && it.Holder.Incarnation != uint64(v.Incarnation)
+		})
+	}
+	return items, next, err
 }
 
 // Count estimates the number of keys of a state in a range of key groups.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/engine/mem"
+	"github.com/keelstate/keelstate/engine/state"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/state/branch"
 	"github.com/keelstate/keelstate/keygroup"
@@ -119,6 +120,20 @@ func TestARollbackVoidsAPlan(t *testing.T) {
 	delete(want, "b")
 	if got := k.contents(); !maps.Equal(got, want) || k.storedRows() != rows {
 		t.Errorf("%d rows hold %v, not %v", k.storedRows(), got, want)
+	}
+}
+
+func TestABranchThatARollbackHasClosedIsNotListed(t *testing.T) {
+	k := newKit(t)
+	k.call(1, "p", branch.Call{Action: branch.Open, Branch: "b"})
+	k.call(1, "p", branch.Call{Action: branch.Mark, Branch: "b", Mark: "m"})
+	k.rollBackTo(k.copyOfStore())
+	v, err := k.machine.View()
+	k.must(err)
+	defer v.Close()
+	items, _, err := v.Scan(&state.ScanQuery{State: 1, Range: v.Range, Holders: true})
+	if stored := k.contents(); err != nil || len(stored) != 2 || len(items) != 1 || items[0].Holder.ID != "m" {
+		t.Errorf("of %v, these are listed: %+v, %v", stored, items, err)
 	}
 }
 
