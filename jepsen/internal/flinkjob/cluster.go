@@ -79,7 +79,8 @@ func (r remains) check(holders []holder, points []point) error {
 		case strings.HasSuffix(h.Label, fmt.Sprint(", checkpoint ", r.checkpoint)):
 			marks++
 			continue
-		case slices.ContainsFunc(points, pins), strings.Contains(h.Label, pinLabel) && !slices.ContainsFunc(r.calmPoints, pins):
+		case slices.ContainsFunc(points, pins),
+			strings.Contains(h.Label, pinLabel) && !slices.ContainsFunc(r.calmPoints, pins):
 			continue
 		}
 		return fmt.Errorf("%s %s is left (%s), and checkpoint %d is retained", h.Type, h.ID, h.Label, r.checkpoint)
