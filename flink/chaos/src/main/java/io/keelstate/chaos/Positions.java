@@ -16,7 +16,7 @@ import org.apache.flink.streaming.api.watermark.Watermark;
 @SuppressWarnings("deprecation") // the newer API would need splits and an enumerator for one number
 final class Positions implements SourceFunction<Long>, CheckpointedFunction, CheckpointListener {
     private static final long serialVersionUID = 1L;
-    private static final int RECORDS_PER_SECOND = 100;
+    private static final int RECORDS_PER_SECOND = 64;
     private static final int HURRIED_PER_SECOND = 1000;
 
     private transient ListState<Long> saved;
