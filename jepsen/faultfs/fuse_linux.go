@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
@@ -148,8 +149,8 @@ func (f *raw) attrLocked(n *node, out *fuse.Attr) {
 	out.SetTimes(&n.mtime, &n.mtime, &n.mtime)
 }
 
-// entry answers with a node, which the kernel then knows once more. Nothing may
-// be cached: a crash changes everything under the kernel's feet.
+// entry answers with a node, which the kernel then knows once more. It lets
+// nothing be cached: a crash changes everything under the kernel's feet.
 func (f *raw) entry(n *node, out *fuse.EntryOut) {
 	f.d.mu.Lock()
 	defer f.d.mu.Unlock()
@@ -172,6 +173,11 @@ func (f *raw) Lookup(_ <-chan struct{}, header *fuse.InHeader, name string, out 
 		return fuse.ENOENT
 	}
 	f.entry(n, out)
+	// Each part of a path would cost a call. A name in the root leads to a new node after a crash (FF5), and the kernel
+	// then forgets the names below it.
+	if n.isDir && header.NodeId != fuse.FUSE_ROOT_ID {
+		out.SetEntryTimeout(time.Minute)
+	}
 	return fuse.OK
 }
 
