@@ -30,7 +30,7 @@
 //	     A heal may be repeated.
 //	NE2  What is injected when is a function of the seed, the catalogue and the
 //	     options, except whom it hits where a leader is meant, and what was skipped
-//	     because it was not possible.
+//	     because it was not possible or an operation had ended.
 //	NE3  Each injection is recorded with begin, end, targets and description; one
 //	     that nothing met is idle and does not count.
 //	NE4  A node that several faults want down is started when the last one ends.

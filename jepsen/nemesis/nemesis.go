@@ -67,6 +67,8 @@ type Injection struct {
 	Idle bool
 	// Violation is set by Heal if the product broke a guarantee that the fault checks.
 	Violation string
+	// busy, if not nil, says that further faults would hit something new.
+	busy func() bool
 }
 
 // add appends to the outcome.

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/keelstate/keelstate/tests/rescaler"
@@ -106,8 +107,11 @@ func (e *Env) operate(c change) func(context.Context, *rand.Rand) (*Injection, e
 		o.ctx, o.giveUp = context.WithCancel(healContext(ctx))
 		failed := o.undisturbed(c.before)
 		var running sync.WaitGroup
+		var busy atomic.Bool
 		if failed == nil && c.during != nil {
+			busy.Store(!c.alone)
 			running.Go(func() {
+				defer busy.Store(false)
 				pauseFor(ctx, time.Duration(rnd.IntN(600))*time.Millisecond) // other faults may come first
 				failed = c.during(o)
 			})
@@ -128,7 +132,7 @@ func (e *Env) operate(c change) func(context.Context, *rand.Rand) (*Injection, e
 			}
 			return o.harness
 		})
-		in.Heal = func(context.Context) error { return heal() }
+		in.Heal, in.busy = func(context.Context) error { return heal() }, busy.Load
 		return in, nil
 	}
 }

@@ -3,6 +3,8 @@
 package nemesis
 
 import (
+	"context"
+	"math/rand/v2"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -31,6 +33,26 @@ func TestARescaleSurroundsTheOtherFaultsOfItsStep(t *testing.T) {
 	if met["split"] < 200 || met["split"] > 300 || met["b"] < 50 || met["lonely"] > 0 {
 		t.Errorf("it has met %v", met)
 	}
+}
+
+func TestFaultsGoOnWhileAnOperationRuns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for lasts, want := range map[int]int{0: 0, 2: 2, 100: furtherRounds} {
+			w, faults := newWorld(t)
+			faults = append(faults, &pretend{w: w, name: "split", kind: KindRescale})
+			s, err := NewScheduler(NewEnv(&host.Fleet{}, 1), faults, Options{Composed: -1})
+			must(t, err)
+			operation := &fault{kind: KindRescale, inject: func(context.Context, *rand.Rand) (*Injection, error) {
+				return &Injection{Heal: func(context.Context) error { return nil },
+					busy: func() bool { lasts--; return lasts >= 0 }}, nil
+			}}
+			s.step(t.Context(), 0, step{draws: []draw{{fault: operation}}, healOrder: []int{0}})
+			further := s.Records()[1:]
+			if counts := Count(further); len(further) != want || counts["d"]+counts[KindRescale]+len(w.inForce) > 0 {
+				t.Errorf("want %d rounds, got %v", want, further)
+			}
+		}
+	})
 }
 
 func TestEachOnceInjectsTheFaultsInOrderAndEnds(t *testing.T) {

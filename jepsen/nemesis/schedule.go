@@ -257,7 +257,30 @@ func (s *Scheduler) step(ctx context.Context, n int, p step) {
 		if k > 0 {
 			pauseFor(ctx, p.draws[i].before)
 		}
+		if busy := inForce[i].in.busy; busy != nil && !s.opts.EachOnce {
+			s.harass(ctx, n, p.draws[i].seed, busy)
+		}
 		s.heal(ctx, inForce[i])
+	}
+}
+
+// furtherRounds bounds harass, because faults may keep an operation from ever ending.
+const furtherRounds = 6
+
+// harass injects more faults into a step while its operations run, so that their later phases are hit too.
+func (s *Scheduler) harass(ctx context.Context, n int, seed uint64, busy func() bool) {
+	o := s.opts
+	o.Seed, o.MaxAtOnce = seed, max(1, o.MaxAtOnce-1)
+	further, none := NewScheduler(s.env, slices.DeleteFunc(slices.Clone(s.faults), func(f Fault) bool {
+		return f.Alone() || f.Kind() == KindRescale
+	}), o)
+	for round := 0; none == nil && round < furtherRounds; round++ {
+		p := further.plan(round)
+		// Run repeats the first two after the step, and reports their errors.
+		if s.env.upAll() != nil || o.Settle != nil && o.Settle(ctx) != nil || !pauseFor(ctx, p.gap) || !busy() {
+			return
+		}
+		s.step(ctx, n, p)
 	}
 }
 

@@ -85,10 +85,14 @@ func (e *episode) startJobs(ctx context.Context) {
 	for _, name := range e.jobs() {
 		e.running = append(e.running, &runningJob{e.newJob(name), check.Result{Name: name}})
 	}
-	e.running.each(ctx, "at the start", func(ctx context.Context, j *runningJob) error {
+	start := func(ctx context.Context, j *runningJob) error {
 		return j.Start(ctx, job.Env{Endpoints: e.fleet.Endpoints(), Prefix: fmt.Sprintf("e%d-%s", e.Number, j.Name),
 			Seed: e.Seed, Dir: filepath.Join(e.Dir, report.NodesDir), Ctl: e.fleet.Ctl})
-	})
+	}
+	for _, first := range []bool{true, false} { // Flink needs the processors to start
+		others := func(j *runningJob) bool { return (j.Name == flink) != first }
+		slices.DeleteFunc(slices.Clone(e.running), others).each(ctx, "at the start", start)
+	}
 }
 
 // each calls all jobs that have not ended, side by side. An error ends its job.

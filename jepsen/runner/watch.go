@@ -66,6 +66,7 @@ func scrape(ctx context.Context, client *http.Client, url string) (map[string]fl
 	if err != nil {
 		return nil, err
 	}
+	req.Header.Set("Accept-Encoding", "identity") // gzip would double what this costs a node
 	resp, err := client.Do(req)
 	if err != nil {
 		return nil, err

@@ -96,7 +96,7 @@ func (c *consumers) produce(r *rand.Rand) error {
 			c.end.Store(offset)
 			return nil
 		}
-		if offset%80 == 40 {
+		if offset%40 == 20 {
 			m, d := c.members[r.IntN(len(c.members))], 3*groupTimeout/2+time.Duration(r.Int64N(int64(groupTimeout)))
 			if m.kafka.freeze(d); r.IntN(2) == 0 {
 				m.states.freeze(d)

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// A worker would make about 20 events a second, and its rate admits one.
+	// A worker would make about 15 events a second, and its rate admits one.
 	rateLimit, addsPerEvent = 100, 100
 	// The values that a worker tries to store are four times its cap.
 	storedLimit, cappedValues, cappedValueBytes = 64 << 10, 16, 16 << 10

@@ -82,7 +82,7 @@ func (w *sequencer) run() error {
 			if w.idle.give(); err != nil {
 				return fmt.Errorf("%s, event %d: %w", f.name, f.done.Load()+1, err)
 			}
-			pause(w.working, 30*time.Millisecond)
+			pause(w.working, 60*time.Millisecond)
 		}
 	}
 	return nil

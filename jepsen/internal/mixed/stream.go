@@ -13,7 +13,7 @@ import (
 )
 
 // sourcePeriod is how often each partition of the source gets a record.
-const sourcePeriod = 50 * time.Millisecond
+const sourcePeriod = 100 * time.Millisecond
 
 // stream is a job with ownership of key groups. Workers that are replaced all the time append each
 // record of a source to the list of its key and set a timer, whose handlers append to that list

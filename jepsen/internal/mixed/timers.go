@@ -111,7 +111,7 @@ func (s *stream) handleTimers(next func() (duePage, error)) error {
 		if err != nil && !s.rolledBackSince(settled) {
 			return err
 		}
-		pause(s.working, 200*time.Millisecond)
+		pause(s.working, 400*time.Millisecond)
 	}
 	return nil
 }
