@@ -198,7 +198,7 @@ func (f *flinkJob) stop(ctx context.Context, left remains) error {
 func (f *flinkJob) summary() (string, error) {
 	counts, reads, failed := f.seen.completed.Counts, f.seen.completed.Reads, f.seen.failures
 	text := fmt.Sprintf("%d records checked from %s to record %d, and all %d keys read back at parallelism %d; "+
-		"%d reads from the disk tier and %d from the cluster; %d restores, %d task failures on purpose and %d by faults",
+		"%d reads from the disk tier and %d from the cluster; %d restores, %d failures on purpose and %d by faults",
 		counts.Records, f.origin, f.next.CheckpointPosition, counts.Keys, f.next.Parallelism,
 		reads.DiskHits, reads.RemoteReads, f.seen.restores, failed.planned, failed.excused)
 	switch {

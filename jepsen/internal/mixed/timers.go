@@ -148,7 +148,7 @@ func (s *stream) dueEventTimers() (duePage, error) {
 	after, err := collected(timers.Scan(s.ctx, keel.ScanOptions{}))
 	for _, t := range passed {
 		if slices.ContainsFunc(after, sameTimer(t)) {
-			return nil, fmt.Errorf("the timer of record %d is set and %v behind the watermark, but not among the due ones",
+			return nil, fmt.Errorf("the timer of record %d is set and %v behind the watermark, but is not due",
 				recordOf(t), watermark.Sub(t.Time))
 		}
 	}
