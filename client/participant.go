@@ -2,6 +2,7 @@ package keel
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"io"
 	"sync/atomic"
@@ -233,8 +234,9 @@ func (p *Participant) poll(ctx context.Context, f func(context.Context, keelstat
 // Checkpoint takes a checkpoint of the whole cluster, and returns its number when it
 // is completed; ErrCheckpoint if it fails.
 func (c *Client) Checkpoint(ctx context.Context) (number uint64, err error) {
+	req := &keelstatepb.CreateCheckpointRequest{Token: rand.Text()}
 	err = c.Call(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
-		stream, err := keelstatepb.NewCheckpointsClient(conn).CreateCheckpoint(ctx, &keelstatepb.CreateCheckpointRequest{})
+		stream, err := keelstatepb.NewCheckpointsClient(conn).CreateCheckpoint(ctx, req)
 		if err != nil {
 			return err
 		}

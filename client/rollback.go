@@ -2,6 +2,7 @@ package keel
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"slices"
 	"time"
@@ -53,7 +54,7 @@ func (c *Client) guardOldCluster(ctx context.Context, own []string) error {
 // A checkpoint from which a registered participant could not go on is refused with
 // ErrPrecondition, by the names of both and of the newest that has its position.
 func (c *Client) RollBack(ctx context.Context, number uint64, options ...RollBackOption) error {
-	req := &keelstatepb.RollBackRequest{Number: number}
+	req := &keelstatepb.RollBackRequest{Number: number, Token: rand.Text()}
 	for _, o := range options {
 		o(req)
 	}

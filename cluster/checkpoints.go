@@ -61,6 +61,12 @@ func (n *Node) checkpointInfo(v *meta.View, c *meta.Checkpoint, shards bool) Che
 	return info
 }
 
+// WithRequestToken makes CreateCheckpoint, CreateSavepoint and Rollback follow what an earlier call with the same
+// token has started, on any node. Below cluster version 5 it has no effect.
+func WithRequestToken(ctx context.Context, token string) context.Context {
+	return backup.WithToken(ctx, token)
+}
+
 // CreateCheckpoint starts a checkpoint, once none runs, and calls fn at once and
 // whenever it has changed, the last time when it has ended. It holds every write
 // that was acknowledged before the call. It goes on if ctx ends or fn fails.

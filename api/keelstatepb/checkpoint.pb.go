@@ -850,7 +850,10 @@ type CreateCheckpointRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The user's: it shares no object with other checkpoints, lies in a folder that
 	// may be copied elsewhere, and is kept until it is deleted as a savepoint.
-	Savepoint     bool `protobuf:"varint,1,opt,name=savepoint,proto3" json:"savepoint,omitempty"`
+	Savepoint bool `protobuf:"varint,1,opt,name=savepoint,proto3" json:"savepoint,omitempty"`
+	// Chosen at random by the caller, at most 64 bytes. From cluster version 5 on, a retry with
+	// the same token follows the checkpoint of the first call, unless that has failed or is deleted.
+	Token         string `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -890,6 +893,13 @@ func (x *CreateCheckpointRequest) GetSavepoint() bool {
 		return x.Savepoint
 	}
 	return false
+}
+
+func (x *CreateCheckpointRequest) GetToken() string {
+	if x != nil {
+		return x.Token
+	}
+	return ""
 }
 
 type CheckpointShard struct {
@@ -1766,7 +1776,10 @@ type RollBackRequest struct {
 	Force bool `protobuf:"varint,4,opt,name=force,proto3" json:"force,omitempty"`
 	// If not empty, it is refused as precondition_failed if it would harm a Flink job or a job
 	// with ownership outside of these keyspaces. Nodes that lack cluster version 5 ignore this.
-	OwnKeyspaces  []string `protobuf:"bytes,5,rep,name=own_keyspaces,json=ownKeyspaces,proto3" json:"own_keyspaces,omitempty"`
+	OwnKeyspaces []string `protobuf:"bytes,5,rep,name=own_keyspaces,json=ownKeyspaces,proto3" json:"own_keyspaces,omitempty"`
+	// Chosen at random by the caller, at most 64 bytes. From cluster version 5 on, a retry with
+	// the same token follows the rollback that the first call has started.
+	Token         string `protobuf:"bytes,6,opt,name=token,proto3" json:"token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1834,6 +1847,13 @@ func (x *RollBackRequest) GetOwnKeyspaces() []string {
 		return x.OwnKeyspaces
 	}
 	return nil
+}
+
+func (x *RollBackRequest) GetToken() string {
+	if x != nil {
+		return x.Token
+	}
+	return ""
 }
 
 // LackedPosition is a participant without a position in a checkpoint that may hold
@@ -2271,9 +2291,10 @@ const file_keelstate_v1_checkpoint_proto_rawDesc = "" +
 	"\x1dAcknowledgeCheckpointResponse\x12\x16\n" +
 	"\x06passed\x18\x01 \x01(\bR\x06passed\"0\n" +
 	"\x16AwaitCheckpointRequest\x12\x16\n" +
-	"\x06number\x18\x01 \x01(\x04R\x06number\"7\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\"M\n" +
 	"\x17CreateCheckpointRequest\x12\x1c\n" +
-	"\tsavepoint\x18\x01 \x01(\bR\tsavepoint\"\xce\x04\n" +
+	"\tsavepoint\x18\x01 \x01(\bR\tsavepoint\x12\x14\n" +
+	"\x05token\x18\x02 \x01(\tR\x05token\"\xce\x04\n" +
 	"\x0fCheckpointShard\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12)\n" +
 	"\x05range\x18\x02 \x01(\v2\x13.keelstate.v1.RangeR\x05range\x12\x14\n" +
@@ -2353,14 +2374,15 @@ const file_keelstate_v1_checkpoint_proto_rawDesc = "" +
 	"\x17DeleteCheckpointRequest\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x1c\n" +
 	"\tsavepoint\x18\x02 \x01(\bR\tsavepoint\"\x1a\n" +
-	"\x18DeleteCheckpointResponse\"\x9c\x01\n" +
+	"\x18DeleteCheckpointResponse\"\xb2\x01\n" +
 	"\x0fRollBackRequest\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x17\n" +
 	"\adry_run\x18\x02 \x01(\bR\x06dryRun\x12\x1d\n" +
 	"\n" +
 	"timeout_ms\x18\x03 \x01(\x04R\ttimeoutMs\x12\x14\n" +
 	"\x05force\x18\x04 \x01(\bR\x05force\x12#\n" +
-	"\rown_keyspaces\x18\x05 \x03(\tR\fownKeyspaces\"`\n" +
+	"\rown_keyspaces\x18\x05 \x03(\tR\fownKeyspaces\x12\x14\n" +
+	"\x05token\x18\x06 \x01(\tR\x05token\"`\n" +
 	"\x0eLackedPosition\x12 \n" +
 	"\vparticipant\x18\x01 \x01(\tR\vparticipant\x12\x14\n" +
 	"\x05alive\x18\x02 \x01(\bR\x05alive\x12\x16\n" +

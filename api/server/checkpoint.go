@@ -26,7 +26,7 @@ type checkpointService struct {
 
 // CreateCheckpoint implements the Checkpoints service.
 func (v *checkpointService) CreateCheckpoint(r *keelstatepb.CreateCheckpointRequest, stream grpc.ServerStreamingServer[keelstatepb.Checkpoint]) error {
-	ctx, cancel := v.s.drainContext(stream.Context())
+	ctx, cancel := v.s.drainContext(cluster.WithRequestToken(stream.Context(), r.GetToken()))
 	defer cancel()
 	create := v.s.backend.CreateCheckpoint
 	if r.GetSavepoint() {

@@ -21,7 +21,7 @@ func (v *checkpointService) RollBack(r *keelstatepb.RollBackRequest, stream grpc
 	if r.GetTimeoutMs() > most {
 		return base.Invalid("timeout_ms", "is too long")
 	}
-	ctx, cancel := v.s.drainContext(stream.Context())
+	ctx, cancel := v.s.drainContext(cluster.WithRequestToken(stream.Context(), r.GetToken()))
 	defer cancel()
 	if own := r.GetOwnKeyspaces(); len(own) > 0 && v.s.jobs != nil {
 		if err := v.s.jobs.GuardRollback(ctx, r.GetNumber(), own); err != nil {

@@ -76,6 +76,8 @@ type Checkpoint struct {
 	Garbage bool `json:"garbage,omitempty"`
 	// MetadataPlanned says that its `_metadata` is in a delete plan, or was.
 	MetadataPlanned bool `json:"metadata_planned,omitempty"`
+	// Token identifies the request, so that its retry starts nothing new. It needs Version5.
+	Token string `json:"token,omitempty"`
 
 	Revision base.Revision `json:"-"`
 }

@@ -42,6 +42,8 @@ type CheckpointSpec struct {
 	TimeoutMs uint64
 	// Uploaders names, for every shard, the node whose replica uploads.
 	Uploaders map[base.GroupID]base.NodeID
+	// Token identifies the request. Below Version5 it is not stored.
+	Token string
 }
 
 // StartCheckpointTxn announces a new checkpoint of all shards as the view shows
@@ -69,7 +71,8 @@ func StartCheckpointTxn(v *View, nowMs uint64, spec CheckpointSpec) (broadcast.T
 	}
 	number, attempt := v.NextCheckpoint(), v.NextAttempt()
 	rec := &Checkpoint{Number: number, Phase: CheckpointAnnounced, Automatic: spec.Automatic, Savepoint: spec.Savepoint, Changelog: spec.Changelog && !spec.Savepoint, Incarnation: c.Incarnation, KeyGroups: c.KeyGroups,
-		Shards: len(shards), CreatedMs: nowMs, UpdatedMs: nowMs, TimeoutMs: spec.TimeoutMs}
+		Shards: len(shards), CreatedMs: nowMs, UpdatedMs: nowMs, TimeoutMs: spec.TimeoutMs,
+		Token: v.storedToken(spec.Token)}
 	var b builder
 	b.advance(v, counterCheckpoint, number+1)
 	b.advance(v, counterAttempt, attempt+uint64(len(shards)))

@@ -51,6 +51,8 @@ type RollbackSpec struct {
 	Incarnation base.Incarnation `json:"incarnation"`
 	// TimeoutMs bounds the first phase, by the coordinator's own clock.
 	TimeoutMs uint64 `json:"timeout_ms"`
+	// Token identifies the request, so that its retry starts nothing new. It needs Version5.
+	Token string `json:"token,omitempty"`
 }
 
 // Rollback is an operation of that kind with its specification.
@@ -237,6 +239,8 @@ type RollbackStart struct {
 	TimeoutMs uint64
 	// Force goes back though participants lack their position in it (ME15).
 	Force bool
+	// Token identifies the request. Below Version5 it is not stored.
+	Token string
 }
 
 // checkPositions refuses a checkpoint from which a participant could not go on.
@@ -276,7 +280,8 @@ func StartRollbackTxn(v *View, nowMs uint64, want RollbackStart) (broadcast.Txn,
 	}
 	c, k := v.Cluster(), v.Checkpoint(number)
 	start, op, err := StartOperationTxn(v, nowMs, OperationRollback, PhaseRollbackPrepare,
-		RollbackSpec{Checkpoint: number, MetadataSHA256: k.MetadataSHA256, Savepoint: k.Savepoint, Incarnation: c.Incarnation + 1, TimeoutMs: want.TimeoutMs})
+		RollbackSpec{Checkpoint: number, MetadataSHA256: k.MetadataSHA256, Savepoint: k.Savepoint,
+			Incarnation: c.Incarnation + 1, TimeoutMs: want.TimeoutMs, Token: v.storedToken(want.Token)})
 	if err != nil {
 		return broadcast.Txn{}, nil, err
 	}

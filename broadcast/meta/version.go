@@ -82,3 +82,11 @@ func (v *View) SequenceFloor() uint64 {
 	}
 	return min(v.Cluster().CreatedMs, maxFloorMs) * 1000
 }
+
+// storedToken is empty while there may be nodes that refuse a checkpoint or rollback with a token.
+func (v *View) storedToken(token string) string {
+	if v.Version() < Version5 {
+		return ""
+	}
+	return token
+}

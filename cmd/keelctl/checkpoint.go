@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -84,6 +85,7 @@ func (a *app) checkpointCreation(savepoint func() bool) *cobra.Command {
 func (a *app) createCheckpoint(ctx context.Context, req *keelstatepb.CreateCheckpointRequest, start bool, first time.Duration) error {
 	ctx, cancel := a.bounded(ctx)
 	defer cancel()
+	req.Token = rand.Text()
 	var last *keelstatepb.Checkpoint
 	err := a.longCall(ctx, false, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		ctx, stop := context.WithCancel(ctx)

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"time"
@@ -84,6 +85,7 @@ that is still running, but starts a new one once that has finished.`,
 
 // startRollback sends the request and takes the first message.
 func (a *app) startRollback(ctx context.Context, req *keelstatepb.RollBackRequest) (*keelstatepb.Rollback, error) {
+	req.Token = rand.Text()
 	var first *keelstatepb.Rollback
 	err := a.longCall(ctx, req.GetDryRun(), func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		ctx, stop := context.WithCancel(ctx)
