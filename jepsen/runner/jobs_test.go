@@ -19,8 +19,8 @@ import (
 	"github.com/keelstate/keelstate/jepsen/report"
 )
 
-// eachFaultOnce runs one episode that needs no root. It must pass, with every fault injected and every look taken.
-func eachFaultOnce(t *testing.T, engine, workloads, faults string) {
+// rootlessEpisode runs one episode that needs no root. It must pass, with every fault injected and every look taken.
+func rootlessEpisode(t *testing.T, engine, workloads, faults string) {
 	o := options(t)
 	o.Engine, o.Workloads, o.Faults = engine, strings.Fields(workloads), strings.Fields(faults)
 	o.EachFault, o.Duration, o.Net, o.Disk = true, time.Second, host.NetLoopback, host.DiskPlain
@@ -53,13 +53,13 @@ func TestCrashMixed(t *testing.T) {
 	} {
 		t.Run(c.engine, func(t *testing.T) {
 			t.Parallel()
-			eachFaultOnce(t, c.engine, c.workloads, c.faults)
+			rootlessEpisode(t, c.engine, c.workloads, c.faults)
 		})
 	}
 }
 
 func TestFlinkAsAWorkload(t *testing.T) {
-	eachFaultOnce(t, "rocks", "flink", "crash-after-split rollback")
+	rootlessEpisode(t, "rocks", "flink", "crash-after-split rollback")
 }
 
 func TestAWorkloadThatCannotRunIsNamed(t *testing.T) {

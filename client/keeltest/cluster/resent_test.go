@@ -48,7 +48,7 @@ func TestAResentCheckpointOrRollbackRunsOnce(t *testing.T) {
 		if err := client.RollBack(t.Context(), number); err != nil {
 			t.Fatal(err)
 		}
-		if now, err := client.Topology(t.Context()); err != nil || now.Incarnation != call {
+		if now, err := c.Client().Topology(t.Context()); err != nil || now.Incarnation != call {
 			t.Fatalf("call %d led to incarnation %d: %v", call, now.GetIncarnation(), err)
 		}
 	}
