@@ -7,18 +7,15 @@ import (
 
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/engine/state"
-	"github.com/keelstate/keelstate/engine/state/statemodel"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/state/owner"
 	"github.com/keelstate/keelstate/keygroup"
 	"github.com/keelstate/keelstate/raftfsm"
 )
 
-// content is what the model's states hold. The values of its maps are replaced and never changed, so clones share
-// them. Entries of a dropped state stay, because its id is not used again.
+// content is what the states outside Model.Data hold. The values of its maps are replaced and never changed, so
+// clones share them. Entries of a dropped state stay, because its id is not used again.
 type content struct {
-	// Data has the five basic kinds of keyed state.
-	Data    *statemodel.Model
 	timers  map[timerID]state.Timer
 	owners  map[groupID]owner.Record
 	spans   map[spanID]owner.Span
@@ -52,13 +49,13 @@ func (a cellID) compare(b cellID) int {
 	return cmp.Or(cmp.Compare(a.group, b.group), cmp.Compare(a.key, b.key), cmp.Compare(a.namespace, b.namespace))
 }
 
-func newContent(groups int) content {
-	return content{statemodel.New(groups), map[timerID]state.Timer{}, map[groupID]owner.Record{},
+func newContent() content {
+	return content{map[timerID]state.Timer{}, map[groupID]owner.Record{},
 		map[spanID]owner.Span{}, map[holderID]holder{}, map[groupID]feedLog{}}
 }
 
 func (c content) clone() content {
-	return content{c.Data.Clone(), maps.Clone(c.timers), maps.Clone(c.owners),
+	return content{maps.Clone(c.timers), maps.Clone(c.owners),
 		maps.Clone(c.spans), maps.Clone(c.holders), maps.Clone(c.feeds)}
 }
 
@@ -72,7 +69,7 @@ type draft struct {
 
 func (m *Model) draft(session base.SessionID) *draft {
 	x := &draft{Model: *m, session: uint64(session), changes: map[groupID][]state.Change{}}
-	x.content = m.clone()
+	x.Data, x.content = m.Data.Clone(), m.clone()
 	return x
 }
 
@@ -86,7 +83,7 @@ func (m *Model) mutate(q *raftfsm.Request, ms []raftfsm.Mutation) (ordinal int, 
 		x.advanceOwner(&q.Ownership, &ms[i])
 	}
 	x.publishChanges()
-	m.content = x.content
+	m.Data, m.content = x.Data, x.content
 	return -1, nil
 }
 

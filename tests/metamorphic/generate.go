@@ -75,8 +75,11 @@ type generator struct {
 	leader *raftfsm.Machine
 }
 
-// Generate draws a log of about n entries. leader is an empty machine, on which it plans sweeps of branched state.
-func Generate(t *rapid.T, theme Theme, n int, leader *raftfsm.Machine) *Log {
+// Generate draws a log of about n entries of the theme Basic.
+func Generate(t *rapid.T, n int) *Log { return GenerateTheme(t, Basic, n, nil) }
+
+// GenerateTheme is Generate for any theme. leader is an empty machine, on which it plans sweeps of branched state.
+func GenerateTheme(t *rapid.T, theme Theme, n int, leader *raftfsm.Machine) *Log {
 	m := rapid.SampledFrom([]int{1, 6, 130}).Draw(t, "M")
 	g := &generator{T: t, theme: theme, leader: leader, stamp: 1000, log: &Log{}}
 	g.init = raftfsm.Init{Group: 4, Range: keygroup.FullRange(m), M: m, Epoch: 2, Birth: 77, Incarnation: 1, Sequence: 10, ClockMs: 900}

@@ -93,9 +93,12 @@ func run(t *testing.T, d engine.Driver, basic, others int, holds property) {
 }
 
 func generate(t *rapid.T, theme metamorphic.Theme, entries int, dir string) *metamorphic.Log {
+	if theme == metamorphic.Basic {
+		return metamorphic.Generate(t, entries)
+	}
 	leader := openMachine(t, dir)
 	defer closeMachine(t, leader)
-	return metamorphic.Generate(t, theme, entries, leader)
+	return metamorphic.GenerateTheme(t, theme, entries, leader)
 }
 
 func openMachine(t rapid.TB, dir string) *raftfsm.Machine {

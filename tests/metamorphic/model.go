@@ -39,6 +39,7 @@ type Model struct {
 	Sequence  uint64
 	Forgotten base.Revision
 	Barrier   uint64
+	Data      *statemodel.Model
 	Declared  map[engine.FamilyID]*state.Declaration
 	Dropped   map[engine.FamilyID]bool
 	Sessions  map[base.SessionID]*modelSession
@@ -62,7 +63,7 @@ type modelPart struct {
 // NewModel returns a shard after Init.
 func NewModel(i raftfsm.Init) *Model {
 	return &Model{
-		Init: i, Clock: i.ClockMs, Sequence: i.Sequence, content: newContent(i.M),
+		Init: i, Clock: i.ClockMs, Sequence: i.Sequence, Data: statemodel.New(i.M), content: newContent(),
 		Declared: make(map[engine.FamilyID]*state.Declaration), Dropped: make(map[engine.FamilyID]bool),
 		Sessions: make(map[base.SessionID]*modelSession), expired: make(map[engine.FamilyID]uint64),
 	}
