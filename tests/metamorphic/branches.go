@@ -17,10 +17,10 @@ type holderID struct {
 	name   string
 }
 
-func (a holderID) compare(b holderID) int {
+func (a holderID) Compare(b holderID) int {
 	switch {
 	case a.cellID != b.cellID:
-		return a.cellID.compare(b.cellID)
+		return a.cellID.Compare(b.cellID)
 	case a.isMark == b.isMark:
 		return cmp.Compare(a.name, b.name)
 	case a.isMark:

@@ -45,7 +45,7 @@ func cellOf(mu *state.Mutation) cellID {
 	return id
 }
 
-func (a cellID) compare(b cellID) int {
+func (a cellID) Compare(b cellID) int {
 	return cmp.Or(cmp.Compare(a.group, b.group), cmp.Compare(a.key, b.key), cmp.Compare(a.namespace, b.namespace))
 }
 
@@ -115,10 +115,10 @@ func (x *draft) apply(mu *state.Mutation) error {
 // sortedValues returns the values of the wanted keys, in the order of those.
 func sortedValues[K interface {
 	comparable
-	compare(K) int
+	Compare(K) int
 }, V any](all map[K]V, wanted func(K) bool) (values []V) {
 	keys := slices.DeleteFunc(slices.Collect(maps.Keys(all)), func(k K) bool { return !wanted(k) })
-	slices.SortFunc(keys, K.compare)
+	slices.SortFunc(keys, K.Compare)
 	for _, k := range keys {
 		values = append(values, all[k])
 	}

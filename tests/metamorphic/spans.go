@@ -14,7 +14,7 @@ type spanID struct {
 	partition string
 }
 
-func (a spanID) compare(b spanID) int {
+func (a spanID) Compare(b spanID) int {
 	return cmp.Or(cmp.Compare(a.group, b.group), cmp.Compare(a.partition, b.partition))
 }
 

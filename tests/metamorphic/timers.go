@@ -16,8 +16,8 @@ type timerID struct {
 	timeMs uint64
 }
 
-func (a timerID) compare(b timerID) int {
-	return cmp.Or(cmp.Compare(a.group, b.group), cmp.Compare(a.timeMs, b.timeMs), a.cellID.compare(b.cellID))
+func (a timerID) Compare(b timerID) int {
+	return cmp.Or(cmp.Compare(a.group, b.group), cmp.Compare(a.timeMs, b.timeMs), a.cellID.Compare(b.cellID))
 }
 
 func (c content) timersOf(id engine.FamilyID) []state.Timer {
