@@ -191,8 +191,9 @@ duration_or = $(if $(filter file,$(origin DURATION)),$(1),$(DURATION))
 .PHONY: sst-dump chaos-tools
 chaos-tools: test-tools flink-tools flink-jar ## install and build what keelstate-jepsen run --everything needs
 jepsen soak: $(if $(findstring everything,$(ARGS))$(findstring flink,$(ARGS)),chaos-tools)
+# Without root this may fail. The harness then names the check that it leaves out.
 sst-dump:
-	@build/deps.sh rocksdb-tools
+	-@build/deps.sh rocksdb-tools
 
 rescale: node keelctl harness sst-dump ## up to five real nodes that rescale beside kills, for 10 minutes
 	@$(rootless_run) --nodes 5 --faults rescale,kill --checkpoints --episode 3m \
