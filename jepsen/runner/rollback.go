@@ -90,7 +90,7 @@ func (e *episode) rollBackTo(ctx context.Context, number uint64, res *rolledBack
 	if res.ops, res.err = e.readAgain(reading, e.fleet); res.err != nil {
 		res.err = fmt.Errorf("reading after the rollback to savepoint %d: %w", number, res.err)
 	}
-	res.text = fmt.Sprintf("the live cluster, back at savepoint %d after %s beside faults", number, took.Round(time.Millisecond))
+	res.text = fmt.Sprintf("the live cluster, back at savepoint %d after %s", number, took.Round(time.Millisecond))
 }
 
 // undo rolls the cluster back beside faults, and says how long that took. It fails if
