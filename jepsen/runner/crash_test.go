@@ -172,12 +172,15 @@ func TestCrashStopsAtFailure(t *testing.T) {
 	script := fmt.Sprintf("#!/bin/sh\ncase \" $* \" in\n*\" shard hash \"*) %[1]s \"$@\" | sed '0,/\"content\": \"/s//\"content\": \"00/' ;;\n*) exec %[1]s \"$@\" ;;\nesac\n", o.CtlBinary)
 	must(t, os.WriteFile(liar, []byte(script), 0o755))
 	o.CtlBinary, o.Episode, o.Duration, o.Faults, o.Workloads = liar, 3*time.Second, time.Hour, []string{"kill-one"}, []string{"counter"}
-	o.Repeat = "the command"
+	o.Repeat, o.Workloads = "the command", append(o.Workloads, "features")
 	rep, err := Run(t.Context(), o)
 	must(t, err)
 	nothingLeft(t, o.Dir)
 	if rep.Verdict != check.Fail || !rep.Done || len(rep.Episodes) != 1 || !strings.Contains(rep.Text, "applied index") {
 		t.Errorf("verdict %s after %d episodes, done %v: %s", rep.Verdict, len(rep.Episodes), rep.Done, rep.Text)
+	}
+	if results := fmt.Sprint(rep.Episodes); !strings.Contains(results, "features unknown the episode has failed") {
+		t.Errorf("the job was not given up: %s", results)
 	}
 	if data, _ := filepath.Glob(filepath.Join(o.Dir, report.NodesDir, "keelj-*", "n1")); len(data) == 0 {
 		t.Error("the nodes' data is not kept")

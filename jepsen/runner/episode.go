@@ -113,6 +113,20 @@ func (e *episode) work(ctx context.Context) error {
 	e.phase("final reads")
 	e.finalNs = e.now()
 	e.final(ctx)
+	// On a cluster that is down, each of the jobs' phases would wait for minutes.
+	if e.Judge(); e.Verdict == check.Fail && len(e.running) > 0 {
+		e.running.abandon("the episode has failed")
+		e.Results = append(e.Results, e.running.finish(ctx)...)
+	} else {
+		e.lookFurther(ctx)
+	}
+	e.EndNs = e.now()
+	e.phase(report.LastPhase)
+	return nil
+}
+
+// lookFurther is what the options add after the final reads.
+func (e *episode) lookFurther(ctx context.Context) {
 	e.running.at(ctx, job.Healed)
 	if e.rescales() {
 		e.phase("files")
@@ -136,9 +150,6 @@ func (e *episode) work(ctx context.Context) error {
 		e.phase("rollback")
 		e.rolledBack = e.rollBack(ctx)
 	}
-	e.EndNs = e.now()
-	e.phase(report.LastPhase)
-	return nil
 }
 
 // phase notes the next part of the episode.
