@@ -88,6 +88,8 @@ export DEBUG_LEVEL=0 PORTABLE=1 USE_RTTI=1 DISABLE_WARNING_AS_ERROR=1
 export ROCKSDB_DISABLE_GFLAGS=1 ROCKSDB_DISABLE_ZLIB=1 ROCKSDB_DISABLE_BZIP=1
 export ROCKSDB_DISABLE_TBB=1 ROCKSDB_DISABLE_NUMA=1 ROCKSDB_DISABLE_MEMKIND=1
 export ROCKSDB_DISABLE_JEMALLOC=1 ROCKSDB_USE_IO_URING=0
+# The library is stripped, so debug information would only cost time.
+export OPTIMIZE_LEVEL="-O2 -g0"
 say "compiling with $jobs jobs; the log is $work/build.log"
 if ! make -C "$work/src" -j"$jobs" static_lib DEBUG_LEVEL=0 PORTABLE=1 USE_RTTI=1 \
     </dev/null >"$work/build.log" 2>&1; then
