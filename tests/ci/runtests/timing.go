@@ -2,13 +2,18 @@ package main
 
 import (
 	"cmp"
+	"os"
 	"os/exec"
 	"slices"
+	"strconv"
 	"time"
 )
 
 // slowestListed is the length of each list of the slowest.
-const slowestListed = 15
+func slowestListed() int {
+	asked, _ := strconv.Atoi(os.Getenv("KEELSTATE_SLOWEST")) // anything else has the default
+	return cmp.Or(asked, 15)
+}
 
 type timing struct {
 	name    string
@@ -28,7 +33,7 @@ func (r *runner) saySlowest(what string, all []timing) {
 	slices.SortStableFunc(all, func(a, b timing) int { return cmp.Compare(b.seconds, a.seconds) })
 	listed := map[string]bool{}
 	for _, t := range all {
-		if listed[t.name] || len(listed) == slowestListed {
+		if listed[t.name] || len(listed) == slowestListed() {
 			continue
 		}
 		if len(listed) == 0 {
