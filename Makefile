@@ -227,6 +227,14 @@ sim: deps ## the cluster in simulated time, an hour for each seed: SEEDS=1-20 KI
 soak: node keelctl harness ## the same for 150 minutes (or DURATION=), in long episodes
 	@$(jepsen_run) --duration $(call duration_or,150m) --episode 3m $(ARGS)
 
+# The last episode may begin at minute 90. GOMAXPROCS sets the number of compaction threads.
+.PHONY: endurance
+endurance: dist chaos-tools ## the packaged release under everything for 90 minutes, with a check for leaks
+	@rm -rf .bench/release && mkdir -p .bench/release
+	@tar -C .bench/release --strip-components=1 -xzf dist/keelstate-*-linux-*.tar.gz
+	@.bench/release/$(jepsen_run) --everything --check-growth --keep-data --node-env GOMAXPROCS=6 \
+	  --rate 20 --keys 16 --batch 6 --clients 2 --workers 3 --episode 2m --duration $(call duration_or,90m) $(ARGS)
+
 # Each planted bug is built with an overlay and hunted with the simulation, then
 # with real processes: -by, -only and more in ARGS (jepsen/mutants).
 mutants: deps ## plant bugs and see who finds them: ARGS= (jepsen/mutants/RESULTS.md)

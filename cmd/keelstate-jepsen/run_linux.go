@@ -42,8 +42,11 @@ and report.html. After a failure the nodes' data stays too.`,
 			if err := noZeros(cmd.Flags()); err != nil {
 				return err
 			}
-			if !cmd.Flags().Changed("nodes") { // these defaults depend on the faults and workloads
-				o.Nodes = 0
+			// These defaults depend on the faults, the workloads and the continued run.
+			for name, n := range map[string]*int{"nodes": &o.Nodes, "shards": &o.Shards, "first-episode": &o.First} {
+				if !cmd.Flags().Changed(name) {
+					*n = 0
+				}
 			}
 			if !cmd.Flags().Changed("rate") {
 				o.Rate = 0
@@ -95,6 +98,10 @@ and report.html. After a failure the nodes' data stays too.`,
 	f.StringVar(&o.FlinkJar, "flink-jar", "", "the state backend's jar; by default that of this tree")
 	f.StringVar(&o.FlinkJobJar, "flink-job-jar", "", "the jar of flink/chaos; by default that of this tree")
 	f.StringArrayVar(&o.NodeFlags, "node-flag", nil, "a flag for every node, such as --node-flag=--log-level=debug")
+	f.StringArrayVar(&o.NodeEnv, "node-env", nil, "NAME=VALUE for every node; GOMAXPROCS=6 gives 3 compaction threads")
+	f.BoolVar(&o.CheckGrowth, "check-growth", false,
+		"keep the live set constant, and fail if memory, disk, files, goroutines or marks grow; for long runs")
+	f.StringVar(&o.Continue, "continue", "", "folder of a run with --keep-data; go on with a copy of its cluster")
 	f.StringVar(&o.Revision, "revision", "", "what is tested, for the report; what keelctl says if it is not given")
 	f.BoolVar(&o.KeepData, "keep-data", false, "keep the nodes' data after a pass too")
 	f.StringVar(&out, "out", "", "folder of the report, new or empty; jepsen-SEED if it is not given")
@@ -179,7 +186,7 @@ func repeatCommand(cmd *cobra.Command, seed uint64) string {
 		values := []string{f.Value.String()}
 		if list, ok := f.Value.(pflag.SliceValue); ok {
 			values = []string{strings.Join(list.GetSlice(), ",")}
-			if f.Name == "node-flag" {
+			if f.Value.Type() == "stringArray" {
 				values = list.GetSlice()
 			}
 		}

@@ -46,6 +46,11 @@ type Options struct {
 	// Engine, Memory and Flags go to every node.
 	Engine, Memory string
 	Flags          []string
+	// Env is added to the environment of every node.
+	Env []string
+	// From is the folder of a closed fleet with plain or faulty disks. This one starts with a copy of its disks and
+	// objects. Its nodes remember their addresses, so also give its Subnet if it had one.
+	From, Subnet string
 	// StoreBinary is a service that speaks S3, versitygw; the fleet then has an
 	// object store, and every node uses it. Empty for none.
 	StoreBinary string
@@ -109,6 +114,11 @@ func (f *Fleet) make(serial int) error {
 	if err := f.Caps.Lacks(diskNeeds[f.opts.Disk]...); err != nil {
 		return err
 	}
+	if f.opts.From != "" { // cp keeps the links between stores and snapshots
+		if err := run("", "cp", "-a", "--", f.opts.From, filepath.Join(f.opts.Dir, f.name)); err != nil {
+			return err
+		}
+	}
 	var ids []string
 	for i := range f.opts.Nodes {
 		ids = append(ids, "n"+strconv.Itoa(i+1))
@@ -122,7 +132,7 @@ func (f *Fleet) make(serial int) error {
 		if f.opts.StoreBinary != "" {
 			hosts = append(slices.Clone(ids), StoreHost)
 		}
-		network, err := newNetwork(f.name, serial, hosts)
+		network, err := newNetwork(f.name, serial, hosts, f.opts.Subnet)
 		if err != nil {
 			return fmt.Errorf("making the network: %w", err)
 		}

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -59,12 +60,21 @@ func (n *Network) nsPath(host string) string {
 // Address is a host's IP address.
 func (n *Network) Address(host string) string { return n.hosts[host] }
 
-// newNetwork makes the bridge and the namespaces of hosts.
-func newNetwork(runName string, serial int, hosts []string) (*Network, error) {
+// Subnet is the first three numbers of all addresses.
+func (n *Network) Subnet() string { return n.subnet }
+
+// subnets are those that claim draws.
+var subnets = regexp.MustCompile(`^10\.2[0-4]\d\.\d{1,3}$`)
+
+// newNetwork makes the bridge and the namespaces of hosts. An empty subnet is drawn.
+func newNetwork(runName string, serial int, hosts []string, subnet string) (*Network, error) {
+	if subnet != "" && !subnets.MatchString(subnet) {
+		return nil, fmt.Errorf("no fleet has had the subnet %q", subnet)
+	}
 	n := &Network{run: runName, short: "k" + strconv.FormatInt(int64(os.Getpid()), 36) + "x" + strconv.FormatInt(int64(serial), 36),
 		hosts: make(map[string]string), order: append([]string{Client}, hosts...)}
 	n.mu.faults, n.mu.limits = make(map[int]*netFault), make(map[string]bool)
-	if err := n.claim(); err != nil {
+	if err := n.claim(subnet); err != nil {
 		return nil, err
 	}
 	if err := n.build(hosts); err != nil {
@@ -75,10 +85,10 @@ func newNetwork(runName string, serial int, hosts []string) (*Network, error) {
 
 // claim finds a subnet that nobody uses. The route that keeps its packets from
 // leaving the machine is also the mark that it is taken.
-func (n *Network) claim() error {
+func (n *Network) claim(only string) error {
 	var last error
 	for range 50 {
-		n.subnet = fmt.Sprintf("10.%d.%d", 200+rand.IntN(50), rand.IntN(256))
+		n.subnet = cmp.Or(only, fmt.Sprintf("10.%d.%d", 200+rand.IntN(50), rand.IntN(256)))
 		if there, err := output("", "ip", "route", "show", "root", n.subnet+".0/24"); err != nil || there != "" {
 			last = errors.Join(err, errors.New("every subnet that was tried is in use"))
 			continue
@@ -92,6 +102,9 @@ func (n *Network) claim() error {
 			return nil
 		}
 		last = errors.Join(err, n.guard("del"), errors.New("another harness was quicker"))
+	}
+	if only != "" {
+		return fmt.Errorf("the nodes need their subnet %s.0/24 again; end the run that has it: %w", only, last)
 	}
 	return fmt.Errorf("finding a subnet: %w", last)
 }

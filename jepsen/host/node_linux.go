@@ -116,7 +116,7 @@ func (n *Node) Start() error {
 	}
 	cmd := exec.Command(argv[0], argv[1:]...)
 	cmd.Stdout, cmd.Stderr = log, log
-	cmd.Env = append(os.Environ(), n.mu.env...)
+	cmd.Env = slices.Concat(os.Environ(), n.fleet.opts.Env, n.mu.env)
 	if s := n.fleet.store(); s != nil {
 		_, env := s.flags()
 		cmd.Env = append(cmd.Env, env...)

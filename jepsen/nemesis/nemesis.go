@@ -158,6 +158,9 @@ func (e *Env) Victims() []string {
 	return slices.Clone(e.victims)
 }
 
+// SetVictims replaces the drawn ones, before any fault is injected.
+func (e *Env) SetVictims(ids []string) { e.victims = slices.Clone(ids) }
+
 // minority is the largest number of nodes that are no majority with one more: f
 // of 2f+1 or 2f+2.
 func minority(nodes int) int { return (nodes - 1) / 2 }

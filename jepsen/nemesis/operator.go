@@ -44,18 +44,12 @@ type operator struct {
 // do runs operations to their end, one after the other.
 func (o *operator) do(requests ...*pb.RescaleRequest) error {
 	for _, q := range requests {
-		q.Token = fmt.Sprint(rand.Uint64()) // not by the seed, which may come twice in a cluster's life
-		plan, err := o.cluster.Begin(o.ctx, q)
+		plan, err := o.cluster.Finish(o.ctx, q)
 		if err != nil {
 			return err
 		}
 		if plan.Operation == 0 {
 			continue
-		}
-		if op, err := o.cluster.Operation(o.ctx, plan.Operation, true); err != nil {
-			return err
-		} else if op.Phase != "done" {
-			return fmt.Errorf("nobody has aborted {%v}", op)
 		}
 		if o.did = append(o.did, plan.Summary); o.crashes {
 			if err := o.crashAll(); err != nil {

@@ -123,6 +123,7 @@ func newPage(run *Run, events []Event, samples []Sample, series *Series) *page {
 	}
 	p.Plots = append(p.Plots, d.rates(), d.latencies(), d.lanes(), d.leaders())
 	p.Plots = append(p.Plots, d.metrics()...)
+	p.Plots = append(p.Plots, d.resources()...)
 	return p
 }
 
@@ -324,6 +325,8 @@ var drawn = []struct{ name, title string }{
 	{"keelstate_raft_log_bytes", "Live bytes in the Raft log, all groups"},
 	{"go_goroutines", "Goroutines"},
 	{"process_open_fds", "Open files"},
+	{"keelstate_store_disk_bytes", "Bytes of the stores on disk"},
+	{"keelstate_branched_marks", "Marks in the shards that a node leads"},
 }
 
 func (d *drawing) metrics() []figure {

@@ -59,6 +59,9 @@ func (r *Run) Looked() []string {
 	if r.Options["rescale"] == "true" {
 		looked = append(looked, "files")
 	}
+	if r.Options["check-growth"] == "true" {
+		looked = append(looked, "rest")
+	}
 	if r.Options["jobs"] != "" {
 		looked = append(looked, strings.Split(r.Options["jobs"], ",")...)
 	}
@@ -83,6 +86,11 @@ type Run struct {
 	Disk    string            `json:"disk"`
 	// Victims are the nodes whose disks may have been damaged.
 	Victims []string `json:"victims,omitempty"`
+	// Subnet, Damage and Handovers are for a run that continues this one. They have the first three numbers of the
+	// hosts' addresses, the kinds of faults that may have damaged each node's disk, and what each job has left.
+	Subnet    string                     `json:"subnet,omitempty"`
+	Damage    map[string][]string        `json:"damage,omitempty"`
+	Handovers map[string]json.RawMessage `json:"handovers,omitempty"`
 	// Missing lists the faults that could not be injected here, and why.
 	Missing  []string  `json:"missing,omitempty"`
 	Episodes []Episode `json:"episodes,omitempty"`
@@ -116,6 +124,8 @@ type Episode struct {
 	Unknown int            `json:"unknown"`
 	Results []check.Result `json:"results"`
 	Verdict check.Verdict  `json:"verdict"`
+	// Resources is what all nodes used at rest, if the run checks their growth.
+	Resources map[string]float64 `json:"resources,omitempty"`
 }
 
 // Operations is how many operations an episode had.

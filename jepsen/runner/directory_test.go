@@ -75,7 +75,7 @@ func eachFaultOnce(t *testing.T, o Options) {
 	e.final(ctx)
 	must(t, e.rec.Close())
 	must(t, e.file.Close())
-	must(t, e.judge())
+	must(t, e.judge(t.Context()))
 	for _, res := range e.Results {
 		if t.Logf("%s: %s", res.Name, res.Text); res.Verdict != check.Pass {
 			t.Errorf("%s: %s", res.Name, res.Verdict)

@@ -86,7 +86,7 @@ func (r *run) episode(ctx context.Context, n int) (*report.Episode, error) {
 	if ctx.Err() != nil {
 		return e.Episode, nil
 	}
-	if err := e.judge(); err != nil {
+	if err := e.judge(ctx); err != nil {
 		return nil, fmt.Errorf("judging episode %d: %w", n, err)
 	}
 	return e.Episode, nil
@@ -366,13 +366,7 @@ func (e *episode) final(ctx context.Context) {
 }
 
 // judge reads the history again and has it checked.
-func (e *episode) judge() error {
-	deaths := e.newDeaths()
-	for _, d := range deaths {
-		e.timeline.Write(report.Event{Type: report.EventDeath, Episode: e.Number, At: int64(d.Time.Sub(e.start)), Targets: []string{d.Node}, Text: deathText(d)})
-	}
-	e.Results = append(e.Results, judgeDeaths(deaths, e.hits), e.logs.judge(e.hits))
-	e.hits = e.hits.next()
+func (e *episode) judge(ctx context.Context) error {
 	h, err := report.LoadHistory(e.Dir, e.Episode)
 	if err != nil {
 		return err
@@ -392,6 +386,19 @@ func (e *episode) judge() error {
 	}
 	// The workloads come first: theirs is what people look for.
 	e.Results = append(results, e.Results...)
+	if e.Judge(); e.CheckGrowth && e.Verdict != check.Fail { // a failure keeps its data
+		e.phase("rest")
+		e.Results = append(e.Results, e.rest(ctx))
+		e.EndNs = e.now()
+	}
+	deaths := e.newDeaths()
+	for _, d := range deaths {
+		e.timeline.Write(report.Event{Type: report.EventDeath, Episode: e.Number, At: int64(d.Time.Sub(e.start)),
+			Targets: []string{d.Node}, Text: deathText(d)})
+	}
+	e.Results = append(e.Results, judgeDeaths(deaths, e.hits), e.logs.judge(e.hits))
+	e.hits = e.hits.next()
+	e.handOver()
 	e.Judge()
 	if e.Verdict == check.Pass {
 		return report.Pack(e.Dir, e.Episode)

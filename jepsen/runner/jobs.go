@@ -4,6 +4,7 @@ package runner
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -22,8 +23,8 @@ import (
 // jobLimit bounds each call of a job.
 const jobLimit = 3 * time.Minute
 
-// flink names the job that needs Java.
-const flink = "flink"
+// flink names the job that needs Java, and resident the one that keeps a constant live set.
+const flink, resident = "flink", "resident"
 
 // allJobs are the names of the workloads that check themselves.
 func allJobs() []string { return append(slices.Sorted(maps.Keys(mixed.Jobs)), flink) }
@@ -77,21 +78,32 @@ func (r *run) newJob(name string) job.Job {
 type runningJob struct {
 	job.Job
 	check.Result
+	handover json.RawMessage
 }
 
 type runningJobs []*runningJob
 
 func (e *episode) startJobs(ctx context.Context) {
 	for _, name := range e.jobs() {
-		e.running = append(e.running, &runningJob{e.newJob(name), check.Result{Name: name}})
+		e.running = append(e.running, &runningJob{e.newJob(name), check.Result{Name: name}, e.report.Handovers[name]})
 	}
 	start := func(ctx context.Context, j *runningJob) error {
 		return j.Start(ctx, job.Env{Endpoints: e.fleet.Endpoints(), Prefix: fmt.Sprintf("e%d-%s", e.Number, j.Name),
-			Seed: e.Seed, Dir: filepath.Join(e.Dir, report.NodesDir), Ctl: e.fleet.Ctl})
+			Seed: e.Seed, Dir: filepath.Join(e.Dir, report.NodesDir), Ctl: e.fleet.Ctl, Handover: &j.handover})
 	}
 	for _, first := range []bool{true, false} { // Flink needs the processors to start
 		others := func(j *runningJob) bool { return (j.Name == flink) != first }
 		slices.DeleteFunc(slices.Clone(e.running), others).each(ctx, "at the start", start)
+	}
+}
+
+// handOver puts into the report what the next episode, or run, has to know.
+func (e *episode) handOver() {
+	e.report.Damage = e.hits.texts()
+	for _, j := range e.running {
+		if j.handover != nil {
+			e.report.Handovers[j.Name] = j.handover
+		}
 	}
 }
 

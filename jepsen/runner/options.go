@@ -81,6 +81,13 @@ type Options struct {
 	FlinkHome, FlinkJar, FlinkJobJar string
 	// NodeFlags go to every node.
 	NodeFlags []string
+	// NodeEnv has NAME=VALUE for the environment of every node.
+	NodeEnv []string
+	// CheckGrowth keeps the live set constant, and fails the run if the nodes use more and more for it. The run then
+	// has the job resident, and at least three episodes.
+	CheckGrowth bool
+	// Continue is the folder of a run that has passed with KeepData. This run goes on with a copy of its cluster.
+	Continue string
 	// KeepData keeps the nodes' data after a pass too.
 	KeepData bool
 	// Revision says what is tested, for the report; empty for what keelctl says.
@@ -135,6 +142,9 @@ func (o *Options) ensureDefaults() {
 	}
 	if len(o.recorded()) == 0 { // progress, restores and rollbacks are judged by a history
 		o.Workloads = append([]string{"counter"}, o.Workloads...)
+	}
+	if o.CheckGrowth && !slices.Contains(o.Workloads, resident) {
+		o.Workloads = append(slices.Clone(o.Workloads), resident)
 	}
 	if len(o.jobs()) > 0 {
 		def(&o.Rate, 200) // they need processors too
@@ -192,6 +202,11 @@ func (o *Options) validate() error {
 	if o.CheckLimit < 0 {
 		bad = append(bad, usage("the limit of the checkers must be positive, not %v", o.CheckLimit))
 	}
+	for _, pair := range o.NodeEnv {
+		if strings.Index(pair, "=") < 1 {
+			bad = append(bad, usage("--node-env takes NAME=VALUE, not %q", pair))
+		}
+	}
 	for i, name := range o.Workloads {
 		if !slices.Contains(everyWorkload(), name) {
 			bad = append(bad, usage("there is no workload %q; there are %s", name, strings.Join(everyWorkload(), ", ")))
@@ -226,6 +241,10 @@ func (o *Options) texts() map[string]string {
 	if o.rescales() {
 		all["rescale"] = "true"
 	}
+	if o.CheckGrowth {
+		all["check-growth"] = "true"
+	}
+	all["node-env"], all["continue"] = strings.Join(o.NodeEnv, " "), o.Continue
 	for k, v := range all {
 		if v == "" {
 			delete(all, k)

@@ -94,7 +94,7 @@ func (e *episode) restoreFrom(ctx context.Context, from host.Checkpoint, res *re
 	}
 	began := time.Now()
 	f, err := host.NewFleet(host.Options{Nodes: nodes, Dir: dir, NodeBinary: e.NodeBinary, CtlBinary: e.CtlBinary, Net: host.NetLoopback,
-		Store: e.fleet.Store, Engine: e.Engine, Memory: e.Memory, Flags: flags})
+		Store: e.fleet.Store, Engine: e.Engine, Memory: e.Memory, Flags: flags, Env: e.NodeEnv})
 	if err != nil {
 		return err
 	}

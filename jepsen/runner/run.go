@@ -18,6 +18,7 @@ import (
 	"github.com/keelstate/keelstate/jepsen/check"
 	"github.com/keelstate/keelstate/jepsen/host"
 	"github.com/keelstate/keelstate/jepsen/internal/flinkjob"
+	"github.com/keelstate/keelstate/jepsen/internal/growth"
 	"github.com/keelstate/keelstate/jepsen/nemesis"
 	"github.com/keelstate/keelstate/jepsen/report"
 	"github.com/keelstate/keelstate/jepsen/workload"
@@ -39,6 +40,7 @@ type run struct {
 	logs     *logWatch
 	clock    *clock
 	flink    flinkjob.Setup
+	earlier  earlier
 	deaths   int // that episodes have judged
 	// hits are the faults of the running episode, and damage of those before.
 	hits hits
@@ -49,6 +51,10 @@ type run struct {
 // report, which is also returned with an error if there is one.
 func Run(ctx context.Context, o Options) (rep *report.Run, err error) {
 	named := len(o.Workloads) > 0
+	before, err := o.inherit()
+	if err != nil {
+		return nil, err
+	}
 	o.ensureDefaults()
 	if err := o.validate(); err != nil {
 		return nil, err
@@ -59,9 +65,10 @@ func Run(ctx context.Context, o Options) (rep *report.Run, err error) {
 	if err := emptyDir(o.Dir); err != nil {
 		return nil, err
 	}
-	r := &run{Options: o, start: time.Now(), hits: hits{}}
+	r := &run{Options: o, start: time.Now(), hits: hits{}, earlier: before}
 	r.report = &report.Run{Seed: o.Seed, Started: r.start.UTC().Format(time.RFC3339), Repeat: o.Repeat, Options: o.texts(),
-		Nodes: o.Nodes, Shards: o.Shards, Disk: string(o.Disk), Verdict: check.Unknown}
+		Nodes: o.Nodes, Shards: o.Shards, Disk: string(o.Disk), Verdict: check.Unknown,
+		Handovers: map[string]json.RawMessage{}}
 	defer func() {
 		if errors.Is(err, ErrUsage) {
 			err = errors.Join(err, r.close(), os.RemoveAll(o.Dir))
@@ -138,6 +145,7 @@ func (r *run) open() error {
 	}
 	r.fleet, err = host.NewFleet(host.Options{Nodes: r.Nodes, StoreBinary: r.StoreBinary, Dir: nodes, NodeBinary: r.NodeBinary, CtlBinary: r.CtlBinary, Net: r.Net,
 		Disk: r.Disk, DiskBytes: r.DiskBytes, Groups: os.Geteuid() == 0, Engine: r.Engine, Memory: r.Memory,
+		Env: r.NodeEnv, From: r.earlier.fleet, Subnet: r.earlier.Subnet,
 		// Only so have the nodes a clock that can be set.
 		Flags: append(flags, r.NodeFlags...)})
 	if err != nil {
@@ -156,12 +164,17 @@ func (r *run) chooseFaults() error {
 	r.env.StoreLacks = r.storeLacks()
 	// A node that is paused or hangs, too, does not hold the schedule up for long.
 	r.env.StopLimit = 15 * time.Second
+	if err := r.carryOn(); err != nil {
+		return err
+	}
 	all, missing := nemesis.Catalogue(r.env)
 	r.report.Missing = append(r.report.Missing, missing...)
 	r.report.Victims = r.env.Victims()
 	r.report.Net = string(host.NetNamespaces)
 	if r.fleet.Net == nil {
 		r.report.Net = string(host.NetLoopback)
+	} else {
+		r.report.Subnet = r.fleet.Net.Subnet()
 	}
 	if len(missing) > 0 {
 		r.note("NOT INJECTED HERE: %d faults of %d", len(missing), len(missing)+len(all))
@@ -230,7 +243,12 @@ func (r *run) found(ctx context.Context) error {
 			return ended != nil
 		})
 	})
-	err := r.fleet.Found(founding, r.Shards)
+	var err error
+	if r.Continue != "" {
+		err = r.fleet.WaitHealthy(founding)
+	} else {
+		err = r.fleet.Found(founding, r.Shards)
+	}
 	if cause := context.Cause(founding); err != nil && cause != nil && !errors.Is(cause, context.DeadlineExceeded) {
 		err = cause
 	}
@@ -307,12 +325,16 @@ func (r *run) episodes(ctx context.Context) error {
 		}
 		r.report.Episodes = append(r.report.Episodes, *e)
 		r.report.ElapsedNs = r.now()
-		r.report.Done = e.Verdict == check.Fail || time.Since(r.start) >= r.Duration
+		enough := !r.CheckGrowth || len(r.report.Episodes) >= growth.LeastEpisodes
+		r.report.Done = e.Verdict == check.Fail || enough && time.Since(r.start) >= r.Duration
+		if r.report.Done && r.CheckGrowth && e.Verdict != check.Fail {
+			judgeGrowth(r.report.Episodes)
+		}
 		r.report.Judge()
 		if err := r.report.Save(r.Dir); err != nil {
 			return err
 		}
-		r.noteEpisode(e)
+		r.noteEpisode(&r.report.Episodes[len(r.report.Episodes)-1])
 		if r.report.Done {
 			return errors.Join(r.timeline.Err(), r.samples.Err())
 		}
@@ -327,7 +349,7 @@ func (r *run) noteEpisode(e *report.Episode) {
 	r.note("episode %d (%s): %s; %d operations (%d ok, %d failed, %d unknown), %d faults", e.Number, e.Style, e.Verdict, e.Operations(),
 		e.OK, e.Failed, e.Unknown, faults)
 	for _, res := range e.Results {
-		if res.Verdict != check.Pass {
+		if res.Verdict != check.Pass || res.Name == growth.Name {
 			r.note("  %s: %s: %s", res.Name, res.Verdict, res.Text)
 		}
 	}

@@ -28,6 +28,7 @@ var sampled = []string{
 	"keelstate_leader", "keelstate_raft_term", "keelstate_applied_index", "keelstate_raft_log_bytes", "keelstate_store_disk_bytes",
 	"keelstate_replica_damaged", "keelstate_replicas_damaged_total", "keelstate_snapshots_total", "keelstate_write_queue_requests",
 	"keelstate_raftlog_oldest_fsync_seconds", "keelstate_node_ready", "process_resident_memory_bytes", "process_open_fds", "go_goroutines",
+	"keelstate_branched_marks", "keelstate_checkpoint_object_bytes",
 }
 
 // maxMetricsBytes bounds a node's answer.

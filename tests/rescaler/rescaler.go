@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -97,4 +98,18 @@ func (c Cluster) Operation(ctx context.Context, id uint64, ended bool) (op *pb.O
 		return nil
 	})
 	return op, err
+}
+
+// Finish gives a request a token, and waits until its operation is done. The plan has none if nothing had to change.
+func (c Cluster) Finish(ctx context.Context, q *pb.RescaleRequest) (*pb.RescalePlan, error) {
+	q.Token = fmt.Sprint(rand.Uint64()) // not by a seed, which may come twice in a cluster's life
+	plan, err := c.Begin(ctx, q)
+	if err != nil || plan.Operation == 0 {
+		return plan, err
+	}
+	op, err := c.Operation(ctx, plan.Operation, true)
+	if err == nil && op.Phase != "done" {
+		err = fmt.Errorf("nobody has aborted {%v}", op)
+	}
+	return plan, err
 }

@@ -1,41 +1,26 @@
 package flinkjob
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 )
 
 // handover is what an episode leaves for the next. It is zero before the first.
 type handover struct {
-	Parallelism int
+	Parallelism int `json:"parallelism"`
 	// PointPosition is that of the newest resume point that was seen.
-	PointPosition int64
+	PointPosition int64 `json:"point_position"`
 	// Checkpoint is the folder of Flink's retained checkpoint. Only an episode that has finished leaves one.
-	Checkpoint         string
-	CheckpointPosition int64
+	Checkpoint         string `json:"checkpoint"`
+	CheckpointPosition int64  `json:"checkpoint_position"`
 }
 
-func (h *handover) load(dir folder) error {
-	text, err := os.ReadFile(dir.handover())
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err == nil {
-		err = json.Unmarshal(text, h)
-	}
-	return unproven(err)
-}
-
-func (h *handover) save(dir folder) error {
-	text, err := json.Marshal(h)
-	if err == nil {
-		err = os.WriteFile(dir.handover(), text, 0o644)
-	}
-	return unproven(err)
+// hasCheckpoint is false for one of an earlier run, which Flink would claim and delete.
+func (h *handover) hasCheckpoint(dir folder) bool {
+	_, err := os.Stat(h.Checkpoint)
+	return err == nil && filepath.Dir(filepath.Dir(h.Checkpoint)) == dir.checkpoints()
 }
 
 // retained finds the checkpoint that a cancelled job has left. Its tasks may not have heard that it is complete.

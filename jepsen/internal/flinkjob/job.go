@@ -25,6 +25,7 @@ type flinkJob struct {
 	jvm    jvm
 	seen   journal
 	next   handover
+	save   func(any) error
 	// origin says what the episode has started from.
 	origin string
 	// points are the resume points at the last look.
@@ -42,7 +43,8 @@ func (f *flinkJob) Start(ctx context.Context, env job.Env) error {
 		return unproven(err)
 	}
 	f.dir, f.ctl, f.random = folder(dir), env.Ctl, rand.New(rand.NewPCG(env.Seed, 0))
-	if err := f.next.load(f.dir); err != nil {
+	f.save = env.Save
+	if err := env.Load(&f.next); err != nil {
 		return err
 	}
 	if err := f.jvm.start(f.setup, f.dir, env.Endpoints); err != nil {
@@ -51,7 +53,7 @@ func (f *flinkJob) Start(ctx context.Context, env job.Env) error {
 	if err := f.awaitEvent(ctx, "Flink has started", func() bool { return f.seen.ready }); err != nil {
 		return unproven(err)
 	}
-	if f.random.IntN(2) == 0 && f.next.Checkpoint != "" {
+	if f.random.IntN(2) == 0 && f.next.hasCheckpoint(f.dir) {
 		f.origin = "a retained checkpoint"
 		return f.submit(ctx, command{From: "file://" + f.next.Checkpoint, Claim: true}, f.next.CheckpointPosition)
 	}
@@ -76,7 +78,7 @@ func (f *flinkJob) submit(ctx context.Context, c command, floor int64) error {
 	c.Parallelism = (f.next.Parallelism+f.random.IntN(maxParallelism-1))%maxParallelism + 1
 	f.seen.submission = submission{id: c.Job, floor: floor, positions: map[int64]int64{}}
 	f.next = handover{Parallelism: c.Parallelism, PointPosition: f.next.PointPosition}
-	if err := f.next.save(f.dir); err != nil {
+	if err := f.save(f.next); err != nil {
 		return err
 	}
 	f.jvm.send(c)
@@ -192,7 +194,7 @@ func (f *flinkJob) stop(ctx context.Context, left remains) error {
 	}
 	f.next.CheckpointPosition = f.seen.positions[left.checkpoint]
 	f.next.PointPosition = f.seen.positions[newest(f.points).Checkpoint]
-	return f.next.save(f.dir)
+	return f.save(f.next)
 }
 
 func (f *flinkJob) summary() (string, error) {

@@ -105,7 +105,7 @@ func TestAFlinkThatDoesNotStartProvesNothing(t *testing.T) {
 	New(Setup{}).Close()
 	j := New(Setup{})
 	defer j.Close()
-	err := j.Start(t.Context(), job.Env{Dir: t.TempDir()})
+	err := j.Start(t.Context(), job.Env{Dir: t.TempDir(), Handover: new(json.RawMessage)})
 	wantError(t, err, "no such class")
 	wantError(t, err, job.ErrUnproven.Error())
 }

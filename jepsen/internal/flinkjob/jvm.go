@@ -24,7 +24,6 @@ func (f folder) log() string         { return filepath.Join(string(f), "flink.lo
 func (f folder) events() string      { return filepath.Join(string(f), "flink-events.log") }
 func (f folder) scratch() string     { return filepath.Join(string(f), "flink", "tmp") }
 func (f folder) checkpoints() string { return filepath.Join(string(f), "flink", "checkpoints") }
-func (f folder) handover() string    { return filepath.Join(string(f), "flink", "handover.json") }
 
 // command is a line for the job's class Main.
 type command struct {

@@ -4,7 +4,9 @@ package job
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
+	"fmt"
 )
 
 // Env is what a job gets for one episode.
@@ -19,6 +21,25 @@ type Env struct {
 	Dir string
 	// Ctl runs keelctl against the cluster, and returns its standard output.
 	Ctl func(ctx context.Context, args ...string) ([]byte, error)
+	// Handover is what this job has saved last on this cluster, also in an earlier run.
+	Handover *json.RawMessage
+}
+
+// Load reads the handover. It leaves v alone if there is none.
+func (e Env) Load(v any) error {
+	if len(*e.Handover) == 0 {
+		return nil
+	}
+	if err := json.Unmarshal(*e.Handover, v); err != nil {
+		return fmt.Errorf("%w: reading the handover: %w", ErrUnproven, err)
+	}
+	return nil
+}
+
+// Save replaces the handover.
+func (e Env) Save(v any) (err error) {
+	*e.Handover, err = json.Marshal(v)
+	return err
 }
 
 // Moment is a point in an episode at which no fault is in force.

@@ -11,6 +11,7 @@ var Jobs = map[string]func() job.Job{
 	"features":   func() job.Job { return &sequences{workers: 3, build: plainFeatures} },
 	"quota":      func() job.Job { return &sequences{workers: 2, build: quotaFeatures} },
 	"garbage":    func() job.Job { return &sequences{workers: 2, build: branchedFeatures} },
+	"resident":   func() job.Job { return &sequences{workers: 1, build: residentFeatures} },
 	"stream":     func() job.Job { return &stream{} },
 	"partitions": func() job.Job { return &consumers{} },
 }
