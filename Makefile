@@ -140,7 +140,7 @@ harness: deps
 	@if [ -d cmd/keelstate-jepsen ]; then \
 	  echo "building bin/keelstate-jepsen"; CGO_ENABLED=$(CLIENT_CGO) $(GO) build $(TRIMPATH) -o bin/keelstate-jepsen ./cmd/keelstate-jepsen; fi
 
-rocksdb-release: deps ## build and cache RocksDB without assertions in .deps (about 9 minutes)
+rocksdb-release: deps ## build and cache RocksDB without assertions in .deps (10 to 20 minutes)
 	@JOBS=$(JOBS) build/rocksdb-release.sh
 
 .PHONY: dist install test-packages

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Builds a release (no assertions) static librocksdb.a of the version that
 # Debian packages, from Debian's source package, into .deps/rocksdb-release/.
-# A stamp makes a second call return at once. About 9 minutes on 2 free cores.
+# A stamp makes a second call return at once. It takes 10 to 20 minutes on 2 free cores.
 #
 # The source repository is derived from the package sources already configured
 # on this machine; the system's own lists are neither edited nor refreshed.
