@@ -1,19 +1,29 @@
-# A node and the command line, on Debian: its RocksDB is what the node links.
-FROM golang:1.26.8-bookworm AS build
+# The release build on Debian 12: the files of `make install` (docs/install.md).
+ARG GO_IMAGE=golang:1.26.8-bookworm
+ARG BASE_IMAGE=debian:bookworm-slim
+
+# RocksDB takes most of the time, so its layer depends on these two scripts alone.
+FROM ${GO_IMAGE} AS rocksdb
 WORKDIR /src
+COPY build/deps.sh build/rocksdb-release.sh build/
+ARG JOBS=2
+RUN build/deps.sh && build/rocksdb-release.sh
+
+FROM rocksdb AS build
 COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
-# build/deps.sh installs the engine's headers.
-RUN make node keelctl ROCKSDB=debian
+ARG VERSION
+RUN make install DESTDIR=/out
 
-FROM debian:bookworm-slim
+FROM ${BASE_IMAGE}
 RUN apt-get update \
- && apt-get install -y --no-install-recommends ca-certificates curl librocksdb7.8 \
+ && apt-get install -y --no-install-recommends ca-certificates curl libstdc++6 \
  && rm -rf /var/lib/apt/lists/* \
  && useradd --system --uid 7401 --home-dir /var/lib/keelstate keelstate \
  && install -d -o keelstate -g keelstate -m 0750 /var/lib/keelstate /var/lib/keelstate-checkpoints
-COPY --from=build /src/bin/keelstate-node /src/bin/keelctl /usr/local/bin/
+COPY --from=build /out/usr/local/bin /usr/local/bin
+COPY --from=build /out/usr/local/share /usr/local/share
 USER keelstate
 VOLUME /var/lib/keelstate
 ENTRYPOINT ["keelstate-node"]

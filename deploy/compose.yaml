@@ -9,14 +9,11 @@
 #
 # From the machine itself: keelctl --endpoints 127.0.0.1:7401 works too, since
 # any published port leads to all nodes (docs/connecting.md). TestCompose of cmd/node
-# holds this file to the settings that the node knows.
+# holds this file to the settings that the node knows, and `make test-containers` runs it.
 name: keelstate
 
 x-node: &node
   image: keelstate:local
-  build:
-    context: ..
-    dockerfile: deploy/Dockerfile
   init: true
   restart: on-failure
   # A stop transfers leadership first; KEELSTATE_DRAIN_TIMEOUT is 30 s by default.
@@ -46,6 +43,10 @@ x-environment: &environment
 services:
   n1:
     <<: *node
+    # One service builds the image for all, so that RocksDB is compiled once.
+    build:
+      context: ..
+      dockerfile: deploy/Dockerfile
     command: [--node-id, n1, --advertise-host, n1, --zone, a]
     environment: *environment
     ports: ["127.0.0.1:7401:7401", "127.0.0.1:7431:7431"]

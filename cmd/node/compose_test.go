@@ -212,14 +212,15 @@ func TestDockerfile(t *testing.T) {
 		t.Fatal(err)
 	}
 	version := regexp.MustCompile(`(?m)^go (\S+)$`).FindSubmatch(mod)
-	bases := regexp.MustCompile(`(?m)^FROM (\S+)`).FindAllStringSubmatch(string(raw), -1)
+	bases := regexp.MustCompile(`(?m)^ARG \w+_IMAGE=(\S+)`).FindAllStringSubmatch(string(raw), -1)
 	if version == nil || len(bases) != 2 {
 		t.Fatalf("go %q, bases %v", version, bases)
 	}
 	if want := "golang:" + string(version[1]) + "-bookworm"; bases[0][1] != want || bases[1][1] != "debian:bookworm-slim" {
 		t.Errorf("bases %v, want %s and debian:bookworm-slim", bases, want)
 	}
-	for _, want := range []string{"librocksdb7.8", "USER keelstate", " /var/lib/keelstate-checkpoints\n", `ENTRYPOINT ["keelstate-node"]`, "/src/bin/keelstate-node /src/bin/keelctl"} {
+	for _, want := range []string{"FROM ${GO_IMAGE}", "FROM ${BASE_IMAGE}", "RUN make install", "USER keelstate",
+		" /var/lib/keelstate-checkpoints\n", `ENTRYPOINT ["keelstate-node"]`} {
 		if !strings.Contains(string(raw), want) {
 			t.Errorf("it lacks %q", want)
 		}
