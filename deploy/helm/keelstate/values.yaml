@@ -1,4 +1,5 @@
 # docs/install.md explains how to install, secure and scale.
+# This chart has not run in a pod in Keelstate's tests. That page lists what is tested.
 
 # Build it from deploy/Dockerfile.
 image: keelstate:local
