@@ -70,6 +70,8 @@ services:
     entrypoint: [keelctl]
     command: [cluster, init, --nodes, "n1=n1:7411,n2=n2:7411,n3=n3:7411", --timeout, 90s]
     environment: {KEELSTATE_ENDPOINTS: "n1:7401,n2:7401,n3:7401"}
+    # In place of the image's volume, which every `down` would leave behind.
+    tmpfs: [/var/lib/keelstate]
     depends_on:
       n1: {condition: service_healthy}
       n2: {condition: service_healthy}
