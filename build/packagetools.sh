@@ -1,5 +1,5 @@
 #!/bin/sh
-# Puts nfpm or helm into .deps/bin, once. Usage: packagetools.sh nfpm|helm
+# Puts a tool into .deps/bin, once. Usage: packagetools.sh nfpm|helm|docker-compose
 set -eu
 cd "$(dirname "$0")/.."
 
@@ -8,7 +8,8 @@ conda=""
 case $tool in
 nfpm) module=github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.45.2 ;;
 helm) module=helm.sh/helm/v4/cmd/helm@v4.2.4 conda=kubernetes-helm==4.2.0 ;;
-*) echo "usage: $0 nfpm|helm" >&2 && exit 2 ;;
+docker-compose) module=github.com/docker/compose/v2/cmd@v2.40.1 conda=docker-compose==2.40.1 ;;
+*) echo "usage: $0 nfpm|helm|docker-compose" >&2 && exit 2 ;;
 esac
 
 bin=$PWD/.deps/bin
@@ -27,6 +28,8 @@ elif [ -n "$conda" ] && command -v micromamba >/dev/null 2>&1 &&
 else
     echo "tools: building $module (once; a few minutes)" >&2
     GOBIN=$work GOFLAGS=-mod=mod CGO_ENABLED=0 "${GO:-go}" install -ldflags='-s -w' "$module"
+    # Go names a program after its folder.
+    [ ! -f "$work/cmd" ] || mv "$work/cmd" "$work/$tool"
 fi
 mv -f "$work/$tool" "$bin/"
 echo "$module $conda" >"$stamp"
