@@ -155,6 +155,18 @@ install: rocksdb-release ## install the release build: PREFIX=/usr/local DESTDIR
 test-packages: deps ## test the packages, make install and the Helm chart outside the checkout
 	@$(runtests) -stages packages
 
+.PHONY: test-containers test-vm
+live_test = $(GO) test ./tests/packaging -tags packages,live -count=1 -v -timeout 2h
+
+test-containers: $(if $(COLD),deps,rocksdb-release) ## build the image and run the compose file, as root: COLD=1
+	@build/deps.sh podman runc netavark aardvark-dns catatonit iptables iproute2 procps curl
+	@GO="$(GO)" build/packagetools.sh docker-compose
+	@$(live_test) -exec "'$(CURDIR)/build/podman-sandbox.sh'" -run '^TestKillContainers$$' $(if $(COLD),-cold)
+
+test-vm: deps ## run the .deb under systemd in QEMU, as root: DEB= OLD_DEB=
+	@build/deps.sh qemu-system-x86 e2fsprogs
+	@$(live_test) -run '^TestKillUnderSystemd$$' -deb="$(abspath $(DEB))" -old-deb="$(abspath $(OLD_DEB))"
+
 check: build ## build, lint and the fast unit tests, for everyday work
 	@$(runtests) -stages checks,fast
 
