@@ -38,7 +38,8 @@ func baseImages(t *testing.T) []string {
 		mount(goEnv("GOMODCACHE"), "/root/go/pkg/mod")
 	}
 	run(t, "bash", "-eo", "pipefail", "-c", `tar -c -C "$1" . | podman import --change "$4" - localhost/base
-		tar -c -C "$2" . -C "$3" $(ls "$3") | podman import --change "$4" --change "$5" - localhost/golang`,
+		find "$3" ! -type d -printf '%P\n' | tar -c -C "$2" . -C "$3" -T - |
+			podman import --change "$4" --change "$5" - localhost/golang`,
 		"bash", debianTree(t, "base"), debianTree(t, "golang"), extra, path, "ENV GOPROXY="+goEnv("GOPROXY"))
 	return args
 }
