@@ -5,7 +5,7 @@
 
     <groupId>io.keelstate</groupId>
     <artifactId>keelstate-flink-parent</artifactId>
-    <version>0.1.0-SNAPSHOT</version>
+    <version>1.0.0</version>
     <packaging>pom</packaging>
 
     <modules>
@@ -80,6 +80,30 @@
         <directory>${project.basedir}/${flink.target}</directory>
         <plugins>
             <plugin>
+                <!-- All commits until the next release have one version, so an installed jar may be of any of them. -->
+                <artifactId>maven-enforcer-plugin</artifactId>
+                <version>3.5.0</version>
+                <executions>
+                    <execution>
+                        <goals>
+                            <goal>enforce</goal>
+                        </goals>
+                        <configuration>
+                            <rules>
+                                <requireProperty>
+                                    <property>session.projects</property>
+                                    <regex>.*io\.keelstate:keelstate-client:.*</regex>
+                                    <regexMessage>
+                                        This build leaves out clients/java, and would use an installed client.
+                                        Run mvn -f flink/pom.xml --projects MODULE --also-make.
+                                    </regexMessage>
+                                </requireProperty>
+                            </rules>
+                        </configuration>
+                    </execution>
+                </executions>
+            </plugin>
+            <plugin>
                 <artifactId>maven-clean-plugin</artifactId>
                 <version>3.4.0</version>
             </plugin>
@@ -115,6 +139,13 @@
             <plugin>
                 <artifactId>maven-jar-plugin</artifactId>
                 <version>3.4.2</version>
+                <configuration>
+                    <archive>
+                        <manifest>
+                            <addDefaultImplementationEntries>true</addDefaultImplementationEntries>
+                        </manifest>
+                    </archive>
+                </configuration>
             </plugin>
             <plugin>
                 <artifactId>maven-install-plugin</artifactId>

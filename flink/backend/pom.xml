@@ -6,7 +6,7 @@
     <parent>
         <groupId>io.keelstate</groupId>
         <artifactId>keelstate-flink-parent</artifactId>
-        <version>0.1.0-SNAPSHOT</version>
+        <version>1.0.0</version>
     </parent>
 
     <artifactId>keelstate-flink</artifactId>
@@ -203,7 +203,8 @@
                                         <exclude>META-INF/native-image/**</exclude>
                                         <exclude>META-INF/versions/**</exclude>
                                         <exclude>META-INF/MANIFEST.MF</exclude>
-                                        <exclude>META-INF/maven/**</exclude>
+                                        <!-- Only the coordinates of the backend and the client stay. -->
+                                        <exclude>%regex[META-INF/maven/(?!io.keelstate/.*properties).*]</exclude>
                                         <exclude>META-INF/proguard/**</exclude>
                                         <exclude>META-INF/io.netty.versions.properties</exclude>
                                         <exclude>META-INF/services/reactor.*</exclude>
@@ -216,6 +217,9 @@
                             </filters>
                             <transformers>
                                 <transformer implementation="org.apache.maven.plugins.shade.resource.ServicesResourceTransformer"/>
+                                <transformer
+                                    implementation="org.apache.maven.plugins.shade.resource.ManifestResourceTransformer"
+                                />
                             </transformers>
                         </configuration>
                     </execution>

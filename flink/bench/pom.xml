@@ -6,7 +6,7 @@
     <parent>
         <groupId>io.keelstate</groupId>
         <artifactId>keelstate-flink-parent</artifactId>
-        <version>0.1.0-SNAPSHOT</version>
+        <version>1.0.0</version>
     </parent>
 
     <artifactId>keelstate-flink-bench</artifactId>

@@ -6,7 +6,7 @@
     <parent>
         <groupId>io.keelstate</groupId>
         <artifactId>keelstate-flink-parent</artifactId>
-        <version>0.1.0-SNAPSHOT</version>
+        <version>1.0.0</version>
     </parent>
 
     <!-- It has a class path of its own, because it replaces two of Flink's classes. -->

@@ -26,6 +26,7 @@ func TestFlinkJarHasOnlyItsOwnPackages(t *testing.T) {
 	}
 	defer func() { noError(t, jar.Close()) }()
 	allowed := regexp.MustCompile(`/$|^keelstate\.class$|^keelstate/v1/|^io/keelstate/(client|flink|shaded/(com/google|io/grpc|io/perfmark))/|` +
+		`^META-INF/maven/io\.keelstate/keelstate-(client|flink)/pom\.properties$|` +
 		`^META-INF/(MANIFEST\.MF|LICENSE\.txt|NOTICE\.txt|licenses?/.*\.txt|services/(io\.keelstate\..*|org\.apache\.flink\..*))$`)
 	for _, file := range jar.File {
 		if !allowed.MatchString(file.Name) {

@@ -20,4 +20,5 @@
 //	     testdata/allowed-wallclock.txt says why: what is left has no monotonic
 //	     reading, and a step of the wall clock misleads whoever compares it.
 //	LI10 Package cluster has at most 8,000 lines, tests aside.
+//	LI11 Every file that repeats the version has that of internal/buildinfo/VERSION.
 package lint
