@@ -8,14 +8,7 @@ go=${GO:-go}
 
 fail() { echo "package: $*" >&2; exit 2; }
 
-# A tagged commit has the tag's version. Later commits sort after it, by date.
-git_version() {
-    git rev-parse -q --verify HEAD >/dev/null 2>&1 || { echo 0.0.0+devel; return; }
-    git describe --tags --match 'v[0-9]*' --exact-match 2>/dev/null && return
-    tag=$(git describe --tags --match 'v[0-9]*' --abbrev=0 2>/dev/null || echo 0.0.0)
-    TZ=UTC git log -1 --date=format-local:%Y%m%d%H%M%S --format="$tag+git%cd.%h"
-}
-version=${VERSION:-$(git_version)}
+version=${VERSION:-$(build/version.sh package)}
 version=${version#v}
 case $version in
 [!0-9]* | *[!0-9A-Za-z.+-]*) fail "VERSION must look like 1.2.0 or 1.2.0-rc1, not '$version'" ;;
@@ -36,6 +29,7 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 tree=$work/$name
 share=$tree/share
+out=$work/dist
 
 build_programs() {
     echo "package: building version $version"
@@ -64,6 +58,36 @@ add_files() {
     install -D -m 644 deploy/systemd/sysusers.conf "$tree/lib/sysusers.d/keelstate.conf"
     mkdir -p "$tree/lib/systemd/system"
     chmod -R u=rwX,go=rX "$tree"
+    build/version.sh stamp "$version" "$share/doc/keelstate/CHANGELOG.md" "$share/keelstate/helm/keelstate/Chart.yaml"
+}
+
+# make has built the jars with the tree's version. Those of another one are built in a copy of the sources.
+add_jars() (
+    if [ "$version" != "$(cat internal/buildinfo/VERSION)" ]; then
+        echo "package: building the jars again as $version"
+        mkdir "$work/java"
+        tar --exclude=target -cf "$work/java.tar" api/proto build clients/java flink
+        tar -C "$work/java" -xf "$work/java.tar"
+        find "$work/java/clients" "$work/java/flink" -name pom.xml -exec build/version.sh stamp "$version" {} +
+        cd "$work/java"
+        build/flink-jar.sh 1.20 2.1 2.2
+    fi
+    for flink in 1.20 2.1 2.2; do
+        install -D -m 644 -t "$share/keelstate/flink" "flink/backend/target/keelstate-flink-$flink.jar"
+    done
+    install -D -m 644 -t "$share/keelstate/jepsen" flink/chaos/target/chaos.jar
+    install -m 644 -t "$out" "clients/java/target/keelstate-client-$version.jar"
+    install -m 644 clients/java/pom.xml "$out/keelstate-client-$version.pom"
+)
+
+# pip builds in place, and would pack what an earlier build has left there.
+write_wheel() {
+    build/deps.sh python3-pip python3-setuptools python3-wheel
+    mkdir -p "$work/python/src"
+    cp LICENSE clients/python/README.md clients/python/pyproject.toml "$work/python/"
+    cp -R clients/python/src/keelstate "$work/python/src/"
+    build/version.sh stamp "$version" "$work/python/pyproject.toml"
+    /usr/bin/python3 -m pip wheel --quiet --no-index --no-deps --no-build-isolation --wheel-dir "$out" "$work/python"
 }
 
 # add_unit PREFIX
@@ -73,7 +97,7 @@ add_unit() {
 
 write_tar() {
     add_unit /usr/local
-    tar -C "$work" --sort=name --owner=0 --group=0 --numeric-owner -czf "$work/$name.tar.gz" "$name"
+    tar -C "$work" --sort=name --owner=0 --group=0 --numeric-owner -czf "$out/$name.tar.gz" "$name"
 }
 
 write_deb() (
@@ -87,7 +111,7 @@ write_deb() (
     libraries=$(dpkg-shlibdeps -O usr/bin/keelstate-node)
     # In Debian's order 1.0~rc1 comes before 1.0.
     ARCH=$arch VERSION=$(echo "$version" | tr - '~') LIBRARIES=${libraries#*=} \
-        "$nfpm" package --config debian/nfpm.yaml --packager deb >/dev/null
+        "$nfpm" package --config debian/nfpm.yaml --packager deb --target "$out" >/dev/null
 )
 
 case ${1:-} in
@@ -103,17 +127,18 @@ install)
     echo "package: installed in $target"
     ;;
 dist)
+    build/version.sh check
+    mkdir "$out"
+    write_wheel
     build_programs
     add_files
-    for flink in 1.20 2.1 2.2; do
-        install -D -m 644 -t "$share/keelstate/flink" "flink/backend/target/keelstate-flink-$flink.jar"
-    done
+    add_jars
     write_tar
     write_deb
-    (cd "$work" && sha256sum -- *.tar.gz *.deb >SHA256SUMS)
+    (cd "$out" && sha256sum -- keelstate* >SHA256SUMS)
     mkdir -p dist
-    rm -f dist/keelstate-*.tar.gz dist/keelstate_*.deb
-    mv "$work"/*.tar.gz "$work"/*.deb "$work/SHA256SUMS" dist/
+    rm -f dist/keelstate-*.tar.gz dist/keelstate_*.deb dist/keelstate-*.whl dist/keelstate-client-*
+    mv "$out"/* dist/
     ls dist/*
     ;;
 *) fail "run make dist or make install" ;;

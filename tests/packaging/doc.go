@@ -1,5 +1,5 @@
 // Package packaging tests what users install, outside the checkout: the archive, the
-// Debian package, make install, the Go module and the Helm chart. The tests clone HEAD and
+// Debian package, make install, the three clients and the Helm chart. The tests clone HEAD and
 // need the build tag "packages"; `make test-packages` runs them.
 //
 // It knows the product only by its programs.

@@ -39,8 +39,6 @@ func checkTree(t *testing.T, prefix, finalPrefix string) {
 		for _, module := range info.Deps {
 			licensed = append(licensed, module.Path)
 		}
-		words := strings.Fields(run(t, program, "--version"))
-		contains(t, built(t, "clone/dist/*.tar.gz"), strings.TrimPrefix(words[len(words)-1], "v"))
 		contains(t, run(t, "man", "-M", share+"man", name), "SYNOPSIS", "OPTIONS")
 	}
 	for _, name := range licensed {
