@@ -96,7 +96,8 @@ func readRequest(from io.Reader) (r request, err error) {
 	return r, nil
 }
 
-var errNoRelay = errors.New("it does not relay; that takes a node of release 5, reached by plain TCP")
+var errNoRelay = errors.New(
+	"it does not relay; that takes a node of Keelstate 1.0.0 or later, reached by plain TCP")
 
 // readHead returns the lines up to the first empty one, without the prefix that they must start with.
 // It takes no byte beyond them, because those belong to TLS or gRPC.
@@ -132,7 +133,8 @@ func readAnswer(from io.Reader) error {
 func Connect(ctx context.Context, nc net.Conn, node string) error {
 	err := request{node: node}.send(ctx, nc)
 	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
-		return fmt.Errorf("%w; check that it is a running node of release 5, below its --max-connections", err)
+		return fmt.Errorf("%w; check that it is a running node of Keelstate 1.0.0 or later, "+
+			"below its --max-connections", err)
 	}
 	return err
 }

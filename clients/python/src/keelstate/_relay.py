@@ -34,8 +34,8 @@ def request_relay(endpoint: socket.socket, node: str) -> None:
     while not answer.endswith(b"\r\n\r\n"):
         answer += (byte := endpoint.recv(1))  # what follows the answer is the node's
         if not byte:
-            raise OSError("the endpoint closed the connection; check that it is a running node of release 5, "
-                          "below its --max-connections")
+            raise OSError("the endpoint closed the connection; check that it is a running node of "
+                          "Keelstate 1.0.0 or later, below its --max-connections")
         if len(answer) > _MAX_ANSWER_BYTES or not b"HTTP/1.".startswith(answer[:7]):
             raise OSError("the endpoint does not relay connections; upgrade it, and use no HTTP proxy")
     status = answer.splitlines()[0].decode(errors="replace").partition(" ")[2]

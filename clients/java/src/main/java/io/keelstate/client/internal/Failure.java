@@ -168,7 +168,7 @@ record Failure(String reason, Outcome outcome, boolean retryable, String field, 
         if (cause instanceof ProxyConnectException) {
             String[] parts = String.valueOf(cause.getMessage()).split(", status: (?=[45])", 2);
             return parts.length == 2 ? "the endpoint answered " + parts[1]
-                    : "the endpoint does not relay; check that it is a running node of release 5, "
+                    : "the endpoint does not relay; check that it is a running node of Keelstate 1.0.0 or later, "
                             + "below its --max-connections";
         }
         return (status.getDescription() == null ? status.getCode() : status.getDescription())
