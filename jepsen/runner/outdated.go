@@ -165,9 +165,10 @@ func (o *outdated) ask(ctx context.Context, c caller, res *check.Result) error {
 // sameNumber opens sessions until one has the number of the old one, if it can: the
 // newest is returned.
 func (o *outdated) sameNumber(ctx context.Context, c caller) (session, revision uint64, err error) {
+	began := time.Now() // an old cluster has had thousands, and the requests need time too
 	for range maxSessions {
 		session, revision, err = c.OpenSession(ctx)
-		if err != nil || session >= o.session {
+		if err != nil || session >= o.session || time.Since(began) > outdatedLimit/2 {
 			break
 		}
 	}

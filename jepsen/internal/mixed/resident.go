@@ -27,7 +27,8 @@ type residentHandover struct {
 func residentFeatures(w *sequencer) ([]*feature, error) {
 	var left residentHandover
 	values, err := keel.DeclareValue(w.ctx, w.client.Keyspace("resident", keel.String.Type()), "ring", keel.Bytes)
-	if err = cmp.Or(err, w.env.Load(&left)); err != nil {
+	// An episode that does not finish leaves no position, so the next one fills the ring again.
+	if err = cmp.Or(err, w.env.Load(&left), w.env.Save(residentHandover{})); err != nil {
 		return nil, err
 	}
 	r := resident{w, values}
