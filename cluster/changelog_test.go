@@ -151,7 +151,7 @@ func TestChangelogCheckpointThatFailsIsFollowedByFiles(t *testing.T) {
 	for _, tc := range []struct {
 		name     string
 		stored   int64 // this many puts succeed
-		waits    bool  // those behind the first failure wait until the checkpoint has failed
+		waits    bool  // the first put fails while the second waits until its upload is stopped
 		min, max int   // shards with a log in the next checkpoint
 	}{
 		{name: "both", stored: 2, max: 1}, // the segments of both shards, or one and its manifest
@@ -169,14 +169,18 @@ func TestChangelogCheckpointThatFailsIsFollowedByFiles(t *testing.T) {
 			second := k.mustLog(2)
 			k.more()
 			var puts atomic.Int64
-			failed := make(chan struct{})
+			both := make(chan struct{})
 			k.faults(func(op fault.Op, _ string) fault.Fault {
 				if op != fault.OpPut {
 					return fault.Fault{}
 				}
 				n := puts.Add(1)
-				if tc.waits && n > 1 {
-					<-failed
+				if tc.waits && n == 1 {
+					<-both
+				}
+				if tc.waits && n == 2 {
+					close(both)
+					return fault.Fault{Delay: time.Hour}
 				}
 				if n > tc.stored {
 					return fault.Fault{Err: fault.Trouble("no space")}
@@ -188,7 +192,6 @@ func TestChangelogCheckpointThatFailsIsFollowedByFiles(t *testing.T) {
 				t.Fatalf("%v, %+v", err, c)
 			}
 			k.faults(func(fault.Op, string) fault.Fault { return fault.Fault{} })
-			close(failed)
 			k.more()
 			next := k.mustCreate()
 			k.saved[next.Number] = k.contents(k.keys)
