@@ -386,17 +386,18 @@ func (e *episode) judge(ctx context.Context) error {
 	}
 	// The workloads come first: theirs is what people look for.
 	e.Results = append(results, e.Results...)
+	nodes := len(e.Results)
+	e.Results = append(e.Results, e.judgeNodes()...)
 	if e.Judge(); e.CheckGrowth && e.Verdict != check.Fail { // a failure keeps its data
 		e.phase("rest")
 		e.Results = append(e.Results, e.rest(ctx))
 		e.EndNs = e.now()
+		for i, res := range e.judgeNodes() {
+			if res.Verdict != check.Pass {
+				e.Results[nodes+i] = res
+			}
+		}
 	}
-	deaths := e.newDeaths()
-	for _, d := range deaths {
-		e.timeline.Write(report.Event{Type: report.EventDeath, Episode: e.Number, At: int64(d.Time.Sub(e.start)),
-			Targets: []string{d.Node}, Text: deathText(d)})
-	}
-	e.Results = append(e.Results, judgeDeaths(deaths, e.hits), e.logs.judge(e.hits))
 	e.hits = e.hits.next()
 	e.handOver()
 	e.Judge()
@@ -404,6 +405,16 @@ func (e *episode) judge(ctx context.Context) error {
 		return report.Pack(e.Dir, e.Episode)
 	}
 	return nil
+}
+
+// judgeNodes judges the deaths and the log lines since its last call.
+func (e *episode) judgeNodes() []check.Result {
+	deaths := e.newDeaths()
+	for _, d := range deaths {
+		e.timeline.Write(report.Event{Type: report.EventDeath, Episode: e.Number, At: int64(d.Time.Sub(e.start)),
+			Targets: []string{d.Node}, Text: deathText(d)})
+	}
+	return []check.Result{judgeDeaths(deaths, e.hits), e.logs.judge(e.hits)}
 }
 
 func trim(b []byte) string { return strings.TrimSpace(string(b)) }
