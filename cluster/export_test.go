@@ -36,6 +36,25 @@ func (n *Node) ShardSessions(g base.GroupID) (sessions int, forgotten base.Revis
 	return int(h.Sessions), h.Forgotten, nil
 }
 
+// ViewShard opens a view of a node's replica, as a scan does.
+func (n *Node) ViewShard(g base.GroupID) (*raftfsm.ReadView, error) {
+	r, err := n.replicaOf(g)
+	if err != nil {
+		return nil, err
+	}
+	return r.Machine().View()
+}
+
+// ShardSize is what the automatic split hears of a node's replica.
+func (n *Node) ShardSize(g base.GroupID) (bytes uint64, settling bool) {
+	r, err := n.replicaOf(g)
+	if err != nil {
+		return 0, true
+	}
+	st := r.Status()
+	return st.DiskBytes, st.Settling
+}
+
 // BranchedTrees lists the trees of a branched state in a node's replica.
 func (n *Node) BranchedTrees(g base.GroupID, id engine.FamilyID) (trees []branch.Backlog, err error) {
 	r, err := n.replicaOf(g)

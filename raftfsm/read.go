@@ -82,6 +82,7 @@ type storeRef struct {
 	refs     int // under Machine.mu
 	released func(engine.Store)
 	views    *viewGeneration // that new views join; under Machine.mu
+	ranges   []*rangeViews   // under Machine.mu
 	pending  *pendingHorizons
 }
 
@@ -192,6 +193,7 @@ type ReadView struct {
 	close    sync.Once
 	ref      *storeRef
 	among    *viewGeneration
+	ofRange  *rangeViews
 	observed *state.Unexpired // see Observe
 }
 
@@ -261,14 +263,17 @@ func (m *Machine) viewOf(h *Header) (*ReadView, error) {
 	m.mu.Lock()
 	among := ref.views
 	among.open.Add(1)
+	ofRange := ref.countView(h.Range)
 	m.mu.Unlock()
 	view, err := ref.store.NewView()
 	if err != nil {
 		among.open.Add(-1)
+		ofRange.open.Add(-1)
 		m.release(ref)
 		return nil, fmt.Errorf("opening read view: %w", err)
 	}
-	return &ReadView{Header: h, machine: m, view: view, layout: state.Layout{M: h.M}, ref: ref, among: among}, nil
+	return &ReadView{Header: h, machine: m, view: view, layout: state.Layout{M: h.M}, ref: ref, among: among,
+		ofRange: ofRange}, nil
 }
 
 // viewDuringWrite takes the header from the view itself, because a batch that is
@@ -321,6 +326,7 @@ func (v *ReadView) Close() {
 	v.close.Do(func() {
 		v.view.Close()
 		v.among.open.Add(-1)
+		v.ofRange.open.Add(-1)
 		v.machine.release(v.ref)
 	})
 }

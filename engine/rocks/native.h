@@ -175,6 +175,8 @@ ks_status ks_clip_drop_files(ks_store* s, ks_family* f, ks_range keep);
 ks_status ks_clip_tombstones(ks_store* s, ks_family* f, ks_range keep, int sides, void* batch);
 ks_status ks_clip_settle(ks_store* s, ks_family* f, ks_range keep);
 ks_status ks_clip_check(ks_store* s, ks_family* f, ks_range keep);
+// Is ks_clip_settle if a file reaches outside the range.
+ks_status ks_trim(ks_store* s, ks_family* f, ks_range keep);
 // Sets whether manual compactions return early.
 void ks_set_cancelled(ks_store* s, int cancelled);
 

@@ -97,6 +97,16 @@ class Clipping {
     return Status::OK();
   }
 
+  // Settles the family only if a file sticks out.
+  Status Trim() {
+    for (auto& level : Meta().levels) {
+      for (auto& f : level.files) {
+        if (Outside(f)) return Settle();
+      }
+    }
+    return Status::OK();
+  }
+
   // Looks whether all of it is as it should be.
   ks_status Check() const {
     std::set<uint64_t> tombstoned;
@@ -250,6 +260,10 @@ ks_status ks_clip_tombstones(ks_store* s, ks_family* f, ks_range keep, int sides
 
 ks_status ks_clip_settle(ks_store* s, ks_family* f, ks_range keep) {
   return Guarded([&] { return FromRocks(Clipping(s, *f, keep).Settle()); });
+}
+
+ks_status ks_trim(ks_store* s, ks_family* f, ks_range keep) {
+  return Guarded([&] { return FromRocks(Clipping(s, *f, keep).Trim()); });
 }
 
 ks_status ks_clip_check(ks_store* s, ks_family* f, ks_range keep) {

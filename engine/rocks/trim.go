@@ -12,8 +12,8 @@ import (
 
 var _ engine.Trimmer = (*Store)(nil)
 
-// Trim implements engine.Trimmer. It compacts level 0 and the files that reach outside
-// the range.
+// Trim implements engine.Trimmer. In a family with files that reach outside the range, it compacts those
+// and level 0.
 func (s *Store) Trim(ctx context.Context, lo, hi []byte) error {
 	if err := s.enter("trimming"); err != nil {
 		return err
@@ -30,7 +30,7 @@ func (s *Store) Trim(ctx context.Context, lo, hi []byte) error {
 		if f.id == engine.MetaFamily {
 			continue
 		}
-		if err := s.orReopen(take(C.ks_clip_settle(s.c, f.ref, nativeRange(lo, hi)))); err != nil {
+		if err := s.orReopen(take(C.ks_trim(s.c, f.ref, nativeRange(lo, hi)))); err != nil {
 			return fmt.Errorf("trimming family %d of store %s: %w", f.id, s.dir, err)
 		}
 	}

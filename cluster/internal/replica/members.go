@@ -34,8 +34,7 @@ func (r *Replica) followRecord(ctx context.Context) (reply rescale.Reply, err er
 	want := raftgroup.MembersOf(rec)
 	added := r.LacksMember(want)
 	if added {
-		// Before the shard has settled, a new member would get the old range.
-		if r.startSettling(); !r.settled() || !r.readyForLearner(ctx, rec) {
+		if !r.snappedForLearner() || !r.readyForLearner(ctx, rec) {
 			return rescale.Reply{Working: true}, nil
 		}
 	}

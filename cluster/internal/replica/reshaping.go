@@ -27,9 +27,10 @@ type reshaping struct {
 
 	warming preparation
 	merging atomic.Pointer[merging]
-	// settled is the epoch for which settleRange has succeeded.
-	settled  atomic.Uint64
-	settling atomic.Bool
+	// snapped is the epoch for which settleRange has succeeded, and settled the one for which it has also
+	// freed the space.
+	snapped, settled atomic.Uint64
+	settling         atomic.Bool
 }
 
 // preparation is work that shortens the pause of an operation. It may outlast a request.
@@ -82,6 +83,16 @@ func (r *Replica) settled() bool {
 	return h.RangeIndex == 0 || r.reshaping.settled.Load() == uint64(h.Epoch)
 }
 
+// snappedForLearner reports whether the snapshot has the present range, and otherwise has one taken. A new
+// replica must not wait for a long scan, so the snapshot may still have deleted keys.
+func (r *Replica) snappedForLearner() bool {
+	if r.settled() || r.reshaping.snapped.Load() == uint64(r.machine.Header().Epoch) {
+		return true
+	}
+	r.startSettling(true)
+	return false
+}
+
 // checkReshaping cleans up after splits and merges, finished or not.
 func (r *Replica) checkReshaping(v *meta.View) {
 	if v.Version() < meta.VersionRescale {
@@ -93,7 +104,7 @@ func (r *Replica) checkReshaping(v *meta.View) {
 			r.endMerging(m)
 		}
 	}
-	r.startSettling()
+	r.startSettling(false)
 	seen := tidied{v.Revision(), h.AppliedIndex, r.Log.Bytes()}
 	if r.reshaping.tidy == seen && r.reshaping.tidyLooks < maxTidyLooks {
 		r.reshaping.tidyLooks++
@@ -162,25 +173,36 @@ func thawed(v *meta.View, left base.GroupID, epoch base.Epoch, attempt uint64) b
 	return true
 }
 
-func (r *Replica) startSettling() {
+// startSettling does nothing while a reader from before a split keeps the other half, unless it is urgent.
+func (r *Replica) startSettling(urgent bool) {
 	if r.settled() || !r.reshaping.settling.CompareAndSwap(false, true) {
 		return
 	}
 	r.Spawn(func() {
 		defer r.reshaping.settling.Store(false)
 		h := r.machine.Header()
-		if err := r.settleRange(h); err != nil {
+		if r.machine.ViewedBeyond(h.Range) {
+			r.closeMarkViews(r.Ctx)
+		}
+		held := r.machine.ViewedBeyond(h.Range)
+		if held && !urgent {
+			return
+		}
+		if err := r.settleRange(h, held); err != nil {
 			r.Logger.Debug("cleaning up after a split or merge; it is tried again", "error", err)
 			return
 		}
-		r.reshaping.settled.Store(uint64(h.Epoch))
+		r.reshaping.snapped.Store(uint64(h.Epoch))
+		if !held {
+			r.reshaping.settled.Store(uint64(h.Epoch))
+		}
 	})
 }
 
 // settleRange compacts away the keys outside the range and replaces the snapshot that pins
 // their files. After a merge it also cuts the log, because a new replica could not apply
-// the Absorb entry.
-func (r *Replica) settleRange(h *raftfsm.Header) error {
+// the Absorb entry. If a reader holds those keys, it leaves out the compaction.
+func (r *Replica) settleRange(h *raftfsm.Header, held bool) error {
 	v, err := r.host.View()
 	if err != nil {
 		return err
@@ -193,11 +215,17 @@ func (r *Replica) settleRange(h *raftfsm.Header) error {
 	if err != nil {
 		return err
 	}
-	if !merged && h.Epoch == r.openedEpoch && len(all) > 0 && all[len(all)-1].Index > h.RangeIndex {
-		return nil // done before a restart
+	// A snapshot from before a restart may have been taken for another reason, ahead of the compaction.
+	done := !merged && h.Epoch == r.openedEpoch && len(all) > 0 && all[len(all)-1].Index > h.RangeIndex
+	if _, short := r.host.DiskRoom(); !held && (!done || !short) {
+		freed, err := r.trim(h)
+		if err != nil && r.Ctx.Err() == nil {
+			r.Logger.Warn("compacting after a split; later compactions will free the space", "error", err)
+		}
+		done = done && !freed
 	}
-	if err := r.trim(h); err != nil && r.Ctx.Err() == nil {
-		r.Logger.Warn("compacting after a split; later compactions will free the space", "error", err)
+	if done {
+		return nil
 	}
 	if _, err := r.Leading(); err == nil && h.Frozen == 0 {
 		// The halves of a merge may have forgotten different sessions. This entry also
@@ -224,17 +252,19 @@ func (r *Replica) settleRange(h *raftfsm.Header) error {
 	return err
 }
 
-func (r *Replica) trim(h *raftfsm.Header) error {
+// trim reports whether the store has shrunk.
+func (r *Replica) trim(h *raftfsm.Header) (bool, error) {
 	store, release, err := r.machine.Store()
 	if err != nil {
-		return err
+		return false, err
 	}
 	defer release()
-	if t, ok := store.(engine.Trimmer); ok {
-		lo, hi := state.Layout{M: h.M}.GroupBounds(h.Range)
-		if err := t.Trim(r.Ctx, lo, hi); err != nil {
-			return err
-		}
+	t, ok := store.(engine.Trimmer)
+	if err := store.Flush(); err != nil || !ok {
+		return false, err
 	}
-	return store.Flush()
+	before := store.Stats().DiskBytes
+	lo, hi := state.Layout{M: h.M}.GroupBounds(h.Range)
+	err = t.Trim(r.Ctx, lo, hi)
+	return store.Stats().DiskBytes < before, err
 }
