@@ -39,7 +39,7 @@ func (s *Store) clip(ctx context.Context, ids []engine.FamilyID, lo, hi []byte) 
 		return err
 	}
 	defer s.holdMerges()()
-	defer s.cancelWith(ctx)()
+	defer cancelWith(ctx)()
 	for _, id := range ids {
 		if err := ctx.Err(); err != nil {
 			return err
@@ -60,21 +60,6 @@ func (s *Store) noViews() error {
 		return fmt.Errorf("%d views are open: %w", n, base.ErrConflict)
 	}
 	return nil
-}
-
-// cancelWith lets native work end early with ctx until the function that it
-// returns is called.
-func (s *Store) cancelWith(ctx context.Context) (done func()) {
-	stop := context.AfterFunc(ctx, func() {
-		if s.gate.enter() {
-			C.ks_set_cancelled(s.c, 1)
-			s.gate.leave()
-		}
-	})
-	return func() {
-		stop()
-		C.ks_set_cancelled(s.c, 0)
-	}
 }
 
 // Absorb implements engine.Absorber by hard links (RO10): each family is made anew

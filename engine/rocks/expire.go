@@ -26,7 +26,7 @@ func (s *Store) DropExpired(ctx context.Context, id engine.FamilyID) error {
 	}
 	defer s.gate.leave()
 	defer s.holdMerges()()
-	defer s.cancelWith(ctx)()
+	defer cancelWith(ctx)()
 	live, release := s.holdFamilies()
 	defer release()
 	for _, f := range live {

@@ -177,8 +177,9 @@ ks_status ks_clip_settle(ks_store* s, ks_family* f, ks_range keep);
 ks_status ks_clip_check(ks_store* s, ks_family* f, ks_range keep);
 // Is ks_clip_settle if a file reaches outside the range.
 ks_status ks_trim(ks_store* s, ks_family* f, ks_range keep);
-// Sets whether manual compactions return early.
-void ks_set_cancelled(ks_store* s, int cancelled);
+// The calling thread's flag. While it is set, from any thread, its manual compactions return early.
+void* ks_cancel_flag(void);
+void ks_set_cancelled(void* flag, int value);
 
 // An import builds a column family from the files of clipped families with
 // disjoint key ranges. scratch is a directory on the store's volume.

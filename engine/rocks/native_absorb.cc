@@ -270,8 +270,6 @@ ks_status ks_clip_check(ks_store* s, ks_family* f, ks_range keep) {
   return Guarded([&] { return Clipping(s, *f, keep).Check(); });
 }
 
-void ks_set_cancelled(ks_store* s, int cancelled) { s->cancelled.store(cancelled != 0); }
-
 ks_import* ks_import_new(ks_store* s, void* options, const char* scratch) {
   return new ks_import(s, OptionsOf(options), scratch);
 }

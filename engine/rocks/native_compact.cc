@@ -78,11 +78,13 @@ static rocksdb::CompressionType CompressionOf(const Family& f, int level) {
   return o.compression_per_level[std::clamp(level - static_cast<int>(base) + 1, 0, last)];
 }
 
+static thread_local std::atomic<bool> cancelled{false};
+
 Status CompactLevel(ks_store* s, const Family& f, int from, int to, bool single, const Wanted& wanted,
                     const RoomCheck& room) {
   for (int busy = 0;;) {
     if (s->interrupted.load()) return Status::ShutdownInProgress("closing the store");
-    if (s->cancelled.load()) return Status::Incomplete("cancelled");
+    if (cancelled.load()) return Status::Incomplete("cancelled");
     bool others = false;
     std::vector<std::string> files = Chunk(f, from, single, wanted, &others);
     if (files.empty() && !others) return Status::OK();
@@ -112,7 +114,7 @@ static Status AwaitRunning(ks_store* s, const Family& f) {
   std::set<uint64_t> inputs;
   for (int waits = 0; waits <= kBusyTries; waits++) {
     if (s->interrupted.load()) return Status::ShutdownInProgress("closing the store");
-    if (s->cancelled.load()) return Status::Incomplete("cancelled");
+    if (cancelled.load()) return Status::Incomplete("cancelled");
     rocksdb::ColumnFamilyMetaData meta;
     f.db->GetColumnFamilyMetaData(f.handle, &meta);
     std::set<uint64_t> left;
@@ -168,6 +170,10 @@ extern "C" ks_status ks_compact(ks_store* s, ks_family* f) {
     return st.IsColumnFamilyDropped() ? OK() : FromRocks(st);
   });
 }
+
+extern "C" void* ks_cancel_flag() { return &cancelled; }
+
+extern "C" void ks_set_cancelled(void* flag, int value) { static_cast<std::atomic<bool>*>(flag)->store(value != 0); }
 
 extern "C" void ks_pause_compactions_for_test(ks_store* s, uint32_t levels) { s->watch->Pause(levels); }
 

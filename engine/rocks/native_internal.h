@@ -128,7 +128,7 @@ struct ks_store : keelstate::Counted {
   std::mutex mu;              // guards families
   std::unordered_map<uint32_t, const ks_family*> families;
   // Both stop manual compactions: the first for good, the second for one clip.
-  std::atomic<bool> interrupted{false}, cancelled{false};
+  std::atomic<bool> interrupted{false};
 };
 
 namespace keelstate {

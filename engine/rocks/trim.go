@@ -20,7 +20,7 @@ func (s *Store) Trim(ctx context.Context, lo, hi []byte) error {
 	}
 	defer s.gate.leave()
 	defer s.holdMerges()()
-	defer s.cancelWith(ctx)()
+	defer cancelWith(ctx)()
 	if err := s.orReopen(s.flush()); err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package quota
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"time"
 
@@ -78,7 +79,7 @@ func (s *shrinker) shrink(ctx context.Context, r Replica, p part, states []*meta
 	if err == nil {
 		sizes, err = sizesOf(r, states)
 	}
-	if err != nil && ctx.Err() == nil {
+	if err != nil && ctx.Err() == nil && !errors.Is(err, context.Canceled) { // by a replica that closes
 		s.m.opts.Logger.Warn("compacting a keyspace that is over its cap", "keyspace", p.keyspace, "group", p.shard.String(), "error", err)
 	}
 	ended := s.m.opts.Now()
