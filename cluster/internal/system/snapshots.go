@@ -1,9 +1,13 @@
 package system
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -23,6 +27,8 @@ const retainSystemSnapshots = 2
 type systemSnapshots struct {
 	*raft.FileSnapshotStore
 	dir string
+	// removeLeftovers is called when a new snapshot is durable.
+	removeLeftovers func()
 }
 
 func openSystemSnapshots(root, dir string, logger hclog.Logger) (*systemSnapshots, error) {
@@ -33,7 +39,28 @@ func openSystemSnapshots(root, dir string, logger hclog.Logger) (*systemSnapshot
 	if err != nil {
 		return nil, err
 	}
-	return &systemSnapshots{FileSnapshotStore: files, dir: filepath.Join(dir, "snapshots")}, nil
+	dir = filepath.Join(dir, "snapshots")
+	names, err := leftovers(dir)
+	if err != nil {
+		return nil, err
+	}
+	return &systemSnapshots{FileSnapshotStore: files, dir: dir, removeLeftovers: sync.OnceFunc(func() {
+		for _, name := range names {
+			if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
+				logger.Warn("removing what a crash left of a snapshot", "error", err)
+			}
+		}
+	})}, nil
+}
+
+// leftovers are the snapshots that a crash has left half written or half removed. raft never removes those, and
+// warns of them whenever it lists the others.
+func leftovers(dir string) ([]string, error) {
+	names, err := datadir.DirNames(dir)
+	return slices.DeleteFunc(names, func(name string) bool {
+		_, err := os.Stat(filepath.Join(dir, name, "meta.json"))
+		return !strings.HasSuffix(name, ".tmp") && !errors.Is(err, os.ErrNotExist)
+	}), err
 }
 
 // Create implements raft.SnapshotStore.
@@ -42,13 +69,14 @@ func (s *systemSnapshots) Create(version raft.SnapshotVersion, index, term uint6
 	if err != nil {
 		return nil, err
 	}
-	return &systemSink{SnapshotSink: sink, dir: s.dir}, nil
+	return &systemSink{SnapshotSink: sink, dir: s.dir, durable: s.removeLeftovers}, nil
 }
 
 type systemSink struct {
 	raft.SnapshotSink
-	dir  string
-	done bool
+	dir     string
+	done    bool
+	durable func()
 }
 
 // Cancel drops the snapshot.
@@ -70,6 +98,7 @@ func (k *systemSink) Close() error {
 	if err := vfs.OS.SyncDir(filepath.Join(k.dir, k.ID())); err != nil {
 		return fmt.Errorf("making snapshot %s of the system group durable: %w", k.ID(), err)
 	}
+	k.durable()
 	return nil
 }
 
