@@ -58,6 +58,8 @@ func goldenRecords() map[string]struct {
 				FullBytes: 1, NewBytes: 2, Files: 3, NewFiles: 4, Requests: 5, SyncMs: 6, AsyncMs: 7}}},
 		"checkpoint-log": {kindCheckpoint, &Checkpoint{Number: 13, Phase: CheckpointCompleted, Changelog: true, LogOpen: true, Incarnation: 2, KeyGroups: 128, Shards: 4,
 			CreatedMs: 1_700_000_000_000, UpdatedMs: 1_700_000_000_002, EndedMs: 1_700_000_000_002, TimeoutMs: 60000, MetadataSHA256: sumOf("metadata"), MetadataSize: 700}},
+		"checkpoint-token": {kindCheckpoint, &Checkpoint{Number: 14, Phase: CheckpointAnnounced, Incarnation: 2,
+			KeyGroups: 128, Shards: 4, CreatedMs: 1, UpdatedMs: 2, TimeoutMs: 60000, Token: "t"}},
 		"checkpoint-shard-log": {kindCheckpointShard, &CheckpointShard{Checkpoint: 13, Group: 3, Birth: 7, Epoch: 4, Lo: 0, Hi: 64, Uploader: "n2", Attempt: 21, Prior: 17, PriorObjects: 2,
 			State: CheckpointShardUploaded, UpdatedMs: 1_700_000_000_001, Objects: 1, UseParts: 1, Report: &ShardReport{Index: 19, Term: 2, Sequence: 18, ClockMs: 17,
 				ManifestKey: "00ff/" + sumOf("manifest").String() + ".21", ManifestSHA256: sumOf("manifest"), ManifestSize: 300,

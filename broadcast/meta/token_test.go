@@ -1,6 +1,9 @@
 package meta
 
-import "testing"
+import (
+	"encoding/json"
+	"testing"
+)
 
 // Earlier nodes refuse a record with a field that they do not know.
 func TestTokensOfCheckpointsAndRollbacksNeedVersion5(t *testing.T) {
@@ -17,5 +20,18 @@ func TestTokensOfCheckpointsAndRollbacksNeedVersion5(t *testing.T) {
 		if c, r := w.view().Checkpoint(c.Number), w.view().Rollback(op.ID); c.Token != want || r.Token != want {
 			t.Errorf("version %d stores the tokens %q and %q", version, c.Token, r.Token)
 		}
+	}
+}
+
+func TestGoldenRollbackSpecWithAToken(t *testing.T) {
+	want := RollbackSpec{Checkpoint: 14, MetadataSHA256: sumOf("metadata"), Incarnation: 3, TimeoutMs: 1, Token: "t"}
+	raw, err := json.Marshal(want)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var got RollbackSpec
+	stored := readGolden(t, "testdata/golden/v1/rollback-spec-token.json", raw)
+	if err := json.Unmarshal(stored, &got); err != nil || got != want {
+		t.Errorf("%s was read as %+v: %v", stored, got, err)
 	}
 }
