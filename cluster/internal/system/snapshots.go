@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
+	"strconv"
 	"strings"
 	"sync"
 
@@ -39,28 +39,40 @@ func openSystemSnapshots(root, dir string, logger hclog.Logger) (*systemSnapshot
 	if err != nil {
 		return nil, err
 	}
-	dir = filepath.Join(dir, "snapshots")
-	names, err := leftovers(dir)
+	paths, err := leftovers(dir)
 	if err != nil {
 		return nil, err
 	}
-	return &systemSnapshots{FileSnapshotStore: files, dir: dir, removeLeftovers: sync.OnceFunc(func() {
-		for _, name := range names {
-			if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
-				logger.Warn("removing what a crash left of a snapshot", "error", err)
+	remove := sync.OnceFunc(func() {
+		for _, path := range paths {
+			if err := os.RemoveAll(path); err != nil {
+				logger.Warn("removing old snapshots", "error", err)
 			}
 		}
-	})}, nil
+	})
+	dir = filepath.Join(dir, "snapshots")
+	return &systemSnapshots{FileSnapshotStore: files, dir: dir, removeLeftovers: remove}, nil
 }
 
-// leftovers are the snapshots that a crash has left half written or half removed. raft never removes those, and
-// warns of them whenever it lists the others.
-func leftovers(dir string) ([]string, error) {
-	names, err := datadir.DirNames(dir)
-	return slices.DeleteFunc(names, func(name string) bool {
-		_, err := os.Stat(filepath.Join(dir, name, "meta.json"))
-		return !strings.HasSuffix(name, ".tmp") && !errors.Is(err, os.ErrNotExist)
-	}), err
+// leftovers returns what raft never removes: the snapshots of a generation's directory that a crash has left half
+// written or half removed, and the directories of earlier generations.
+func leftovers(dir string) (paths []string, _ error) {
+	names, err := datadir.DirNames(filepath.Join(dir, "snapshots"))
+	for _, name := range names {
+		path := filepath.Join(dir, "snapshots", name)
+		_, err := os.Stat(filepath.Join(path, "meta.json"))
+		if strings.HasSuffix(name, ".tmp") || errors.Is(err, os.ErrNotExist) {
+			paths = append(paths, path)
+		}
+	}
+	own, badName := strconv.ParseUint(filepath.Base(dir), 10, 64)
+	names, unlisted := datadir.DirNames(filepath.Dir(dir))
+	for _, name := range names {
+		if generation, err := strconv.ParseUint(name, 10, 64); err == nil && generation < own {
+			paths = append(paths, filepath.Join(filepath.Dir(dir), name))
+		}
+	}
+	return paths, errors.Join(err, badName, unlisted)
 }
 
 // Create implements raft.SnapshotStore.

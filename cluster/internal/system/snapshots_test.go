@@ -22,7 +22,7 @@ func TestWhatACrashLeftOfSnapshotsGoesWithTheNextOne(t *testing.T) {
 	}
 	dir := t.TempDir()
 	open := func() *systemSnapshots {
-		s, err := openSystemSnapshots(dir, dir, hclog.NewNullLogger())
+		s, err := openSystemSnapshots(dir, filepath.Join(dir, "10"), hclog.NewNullLogger())
 		check(err)
 		return s
 	}
@@ -37,14 +37,21 @@ func TestWhatACrashLeftOfSnapshotsGoesWithTheNextOne(t *testing.T) {
 	check(errors.Join(halfRemoved.Close(), whole.Close()))
 	check(os.Remove(filepath.Join(s.dir, halfRemoved.ID(), "meta.json")))
 
+	check(errors.Join(os.MkdirAll(dir+"/9/snapshots", 0o700), os.MkdirAll(dir+"/11/snapshots", 0o700)))
+	expect := func(dir string, want ...string) {
+		t.Helper()
+		got, err := datadir.DirNames(dir)
+		check(err)
+		if slices.Sort(got); !slices.Equal(got, want) {
+			t.Errorf("the directory has %q, want %q", got, want)
+		}
+	}
+
 	s = open()
 	next, running := begin(s, 4), begin(s, 5)
+	expect(dir, "10", "11", "9") // an export may still need the earlier generation
 	check(next.Close())
-	got, err := datadir.DirNames(s.dir)
-	check(err)
-	slices.Sort(got)
-	if want := []string{whole.ID(), next.ID(), running.ID() + ".tmp"}; !slices.Equal(got, want) {
-		t.Errorf("the directory has %q, want %q", got, want)
-	}
+	expect(dir, "10", "11")
+	expect(s.dir, whole.ID(), next.ID(), running.ID()+".tmp")
 	check(running.Close())
 }
