@@ -30,10 +30,16 @@ func TestCrashContinuedRunFindsALeak(t *testing.T) {
 
 	o.Continue, o.Dir, o.Seed, o.Nodes, o.CheckGrowth = o.Dir, o.Dir+"-next", o.Seed+1, 0, true
 	o.Note = func(line string) {
-		if t.Log(line); strings.HasPrefix(line, "episode 3 ") {
-			data, _ := filepath.Glob(filepath.Join(o.Dir, report.NodesDir, "*/n1/disk/data"))
-			must(t, os.WriteFile(filepath.Join(data[0], "leak"), make([]byte, 32<<20), 0o600))
+		t.Log(line)
+		plant := func(after, file string, size int64) {
+			if strings.HasPrefix(line, after) {
+				data, _ := filepath.Glob(filepath.Join(o.Dir, report.NodesDir, "*/n1/disk/data"))
+				must(t, os.WriteFile(filepath.Join(data[0], file), nil, 0o600))
+				must(t, os.Truncate(filepath.Join(data[0], file), size))
+			}
 		}
+		plant("episode 2 ", "raftlog.damaged-1", 320<<20) // if it stayed, it would hide the leak
+		plant("episode 3 ", "leak", 32<<20)
 	}
 	next, err := Run(t.Context(), o)
 	must(t, err)

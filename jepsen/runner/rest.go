@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"math/rand/v2"
 	"net/http"
 	"os"
@@ -36,6 +37,7 @@ func (e *episode) rest(ctx context.Context) check.Result {
 	}{
 		{"dropping the workloads' states", e.dropStates},
 		{"restoring the number of shards", e.restoreShape},
+		{"deleting the logs that nodes have set aside", e.deleteOldLogs},
 		{"compacting", e.compact},
 		{"replacing the checkpoints", e.replaceCheckpoints},
 		{"measuring", e.measure},
@@ -108,6 +110,17 @@ func (e *episode) restoreShape(ctx context.Context) error {
 			return e.fleet.WaitHealthy(ctx)
 		}
 	}
+}
+
+// deleteOldLogs does what an operator does once a node is rebuilt.
+func (e *episode) deleteOldLogs(context.Context) (err error) {
+	for _, n := range e.fleet.Nodes {
+		names, _ := fs.Glob(os.DirFS(n.Disk.DataDir()), "raftlog.damaged-*") // the pattern is valid
+		for _, name := range names {
+			err = errors.Join(err, os.RemoveAll(filepath.Join(n.Disk.DataDir(), name)))
+		}
+	}
+	return err
 }
 
 func (e *episode) compact(ctx context.Context) (err error) {
