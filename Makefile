@@ -48,7 +48,8 @@ PROTOC_GEN_GO_GRPC := google.golang.org/grpc/cmd/protoc-gen-go-grpc@v1.6.0
 # grocksdb needs a shim for the headers of RocksDB 9. This is evaluated for each
 # recipe, because the target deps may only just have installed them.
 rocksdb_shim = $(if $(shell grep -s 'define ROCKSDB_MAJOR 9' /usr/include/rocksdb/version.h), -I$(CURDIR)/build/rocksdb9)
-export CGO_CFLAGS ?= -O2 -g$(rocksdb_shim)
+debug_info := -g
+export CGO_CFLAGS ?= -O2 $(debug_info)$(rocksdb_shim)
 
 # Checkouts that link to one .deps get the same flags, and so share Go's build cache.
 release_dir := $(or $(realpath .deps),$(CURDIR)/.deps)/rocksdb-release
@@ -121,6 +122,13 @@ check test test-long demo flink-demo up: export TRIMPATH :=
 check test test-long demo flink-demo up: export PGO :=
 check test test-long demo flink-demo up: export CLIENT_CGO := 1
 test test-long: export ROCKSDB := debian
+
+# Debug information costs the compilers time, and go test's linker drops it. Stack traces do not need it.
+without_dwarf := check test test-slow test-long unit race meta crash compat compat-short chaos lint java \
+  flink-test kafka-test demo flink-demo up
+$(without_dwarf): export GOFLAGS := -gcflags=all=-dwarf=false $(shell $(GO) env GOFLAGS 2>/dev/null)
+$(without_dwarf): export CGO_CXXFLAGS ?= -O2
+$(without_dwarf): debug_info :=
 
 # Profile-guided optimization compiles every package once more, so only release builds have it.
 PGO ?= $(if $(filter release,$(rocksdb)),-pgo=build/node.pgo)

@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/keelstate/keelstate/client/keeltest/cluster"
@@ -77,13 +78,20 @@ func TestEveryCommandReportsCertificateProblems(t *testing.T) {
 	dir := t.TempDir()
 	certsCommands(t, dir)
 	plaintext := cluster.New(t, cluster.Options{Nodes: 1}).Endpoints()[0]
+	var commands sync.WaitGroup // each waits a second for its error
+	defer commands.Wait()
+	slots := make(chan struct{}, 8)
 	for _, line := range append([][]string{{"cluster", "status", "--exit-when-healthy"}}, lines...) {
 		if line[0] == "version" || line[0] == "config" {
 			continue
 		}
-		code, _, stderr := keelctl(plaintext, append([]string{"--certs-dir", filepath.Join(dir, "app")}, line...)...)
-		if code != exitPermission {
-			t.Errorf("%q: exit %d: %s", line, code, stderr)
-		}
+		slots <- struct{}{}
+		commands.Go(func() {
+			defer func() { <-slots }()
+			args := append([]string{"--certs-dir", filepath.Join(dir, "app")}, line...)
+			if code, _, stderr := keelctl(plaintext, args...); code != exitPermission {
+				t.Errorf("%q: exit %d: %s", line, code, stderr)
+			}
+		})
 	}
 }

@@ -27,7 +27,7 @@ func apidiff(t *testing.T, args ...string) *exec.Cmd {
 	path := filepath.Join(dir, "apidiff")
 	if _, err := os.Stat(path); err != nil {
 		install := exec.Command("go", "install", "golang.org/x/exp/cmd/apidiff@"+apidiffVersion)
-		install.Env = append(os.Environ(), "GOBIN="+dir, "GOFLAGS=-mod=mod")
+		install.Env = append(os.Environ(), "GOBIN="+dir, "GOFLAGS=-mod=mod -gcflags=all=-dwarf=false")
 		if out, err := install.CombinedOutput(); err != nil {
 			t.Fatalf("installing apidiff: %v\n%s", err, out)
 		}

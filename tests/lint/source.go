@@ -294,10 +294,16 @@ var registryHosts = regexp.MustCompile(`(?i)\b(?:` + strings.Join([]string{
 	`repo1?\.maven\.(?:apache\.)?org`, `rubygems\.org`, `buf\.build`,
 }, "|") + `)\b`)
 
+// hostEndings spares most lines that slow pattern.
+var hostEndings = regexp.MustCompile(`\.(?i:org|io|cn|com|build)`)
+
 // checkHosts applies LI7 to one file.
 func checkHosts(rel string, text []byte) []string {
 	var bad []string
 	for n, line := range strings.Split(string(text), "\n") {
+		if !hostEndings.MatchString(line) {
+			continue
+		}
 		if host := registryHosts.FindString(line); host != "" {
 			bad = append(bad, fmt.Sprintf("%s:%d: names the registry host %s", rel, n+1, host))
 		}

@@ -12,7 +12,7 @@ const flinkCompatTests = "^TestFlinkCompat"
 // them, which needs the git history, and runs each together with this tree.
 func runCompat(ctx context.Context, r *runner) tally {
 	// Never cached: the tests build programs from sources that they do not import.
-	args := []string{"-count=1", "-parallel", clustersAtOnce, "-run", compatTests}
+	args := []string{"-count=1", "-parallel", clustersAtOnce, "-run", compatTests, "-skip", r.leftOut()}
 	var t tally
 	if r.opts.long {
 		if t = r.check(ctx, "compat", "building the baselines", "build/baseline.sh"); len(t.Failed) > 0 {

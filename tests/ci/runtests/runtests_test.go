@@ -168,7 +168,7 @@ func TestChaosStageRunsTheHarnessAndTheSimulation(t *testing.T) {
 		"jepsen/j/j_test.go":  "package j\nimport \"testing\"\nfunc TestCrashY(t *testing.T) {}\nfunc TestPlain(t *testing.T) {}\n",
 		"tests/sim/s_test.go": "package sim\nimport \"testing\"\nfunc TestCluster(t *testing.T) {}\n",
 	})
-	r, _ := newRunner(dir, options{})
+	r, _ := newRunner(dir, options{stages: "unit,crash,chaos"})
 	for name, c := range map[string]struct {
 		run  func(context.Context, *runner) tally
 		want int

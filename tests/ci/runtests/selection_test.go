@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -41,7 +42,7 @@ func TestUnitStageLeavesOutOnlyTheCompatStagesTests(t *testing.T) {
 
 // A package that moves would leave the race stage unnoticed.
 func TestConcurrentPackagesExist(t *testing.T) {
-	for _, pkg := range slices.Concat(concurrent, sequential, toolPackages) {
+	for _, pkg := range slices.Concat(concurrent, sampled, toolPackages) {
 		if _, err := os.Stat(filepath.Join("../../..", pkg)); err != nil {
 			t.Error(err)
 		}
@@ -106,6 +107,11 @@ func TestEveryTestRunsInMakeTestOrMakeTestSlow(t *testing.T) {
 			if !ran[pkg+test] && test != "TestMain" && test != "TestRescaleChaos" { // which needs -long
 				t.Errorf("no stage runs %s.%s", pkg, test)
 			}
+		}
+	}
+	for _, test := range slices.Concat(raceSample, bulkTests) {
+		if !slices.Contains(slices.Concat(slices.Collect(maps.Values(all))...), test) {
+			t.Errorf("the stage race names %s, which does not exist", test)
 		}
 	}
 	for _, test := range slowTests {

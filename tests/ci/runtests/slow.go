@@ -5,11 +5,11 @@ import (
 	"strings"
 )
 
-// slowStage runs what make test leaves out of the stages unit and crash.
+// slowStage runs what make test leaves out of the stages unit, crash and compat.
 const slowStage = "slow"
 
-// toolPackages test the test tools, by running compilers and linters.
-var toolPackages = []string{"tests/ci", "jepsen/mutants"}
+// toolPackages are the tools that test and measure the product.
+var toolPackages = []string{"tests/ci", "jepsen", "cmd/keelstate-jepsen", "bench"}
 
 // slowTests are in tests/crashtest.
 var slowTests = []string{
@@ -19,15 +19,9 @@ var slowTests = []string{
 	"TestCrashAtEveryFailpoint", "TestCrashOfAllNodesBetweenFreezeAndAbsorb", "TestKillInASplitOrMergeThenExport",
 	// These take long, and make test has shorter tests of the same features.
 	"TestCrashFlightsAfterGrowingAndLosingTwoDisks", "TestCrashLostDirectories",
-	"TestKillOfALeaderBehindOneForwardedPort",
-}
-
-// repeatingTests are in client/keeltest/cluster, and have a long subtest for each engine or seed. The stage unit runs
-// all of those. With the race detector, make test-slow runs only that of RocksDB or of the first seed.
-var repeatingTests = []string{
-	"TestJobsFollowTheCluster", "TestACopyFromAFeedEqualsTheState", "TestEveryRecordAppliesOnceAcrossSplitsAndMerges",
-	"TestBranchedStateFollowsTheCluster", "TestRangesAndTheirFeedMatchAModel", "TestRescaleUnderLoad",
-	"TestB38EmptyNullSeparatorsAfterRollbackAndRestore",
+	"TestKillOfALeaderBehindOneForwardedPort", "TestCrashManualWorksAsTyped", "TestTurnTLSOn",
+	"TestKillThenExportEqualsTheClustersExport", "TestCompatExportOfADamagedSourceIsRightOrFails",
+	"TestCompatCheckpoints", "TestCompatOutput",
 }
 
 func exactly(tests []string) string { return "^(" + strings.Join(tests, "|") + ")$" }
@@ -47,6 +41,6 @@ func runSlow(ctx context.Context, r *runner) tally {
 	}
 	t := r.goTest(ctx, slowStage, []string{"./tests/crashtest"}, "-count=1", "-parallel", "3", "-run", exactly(slowTests))
 	t.add(r.goTest(ctx, slowStage, []string{"./tests/packaging"}, "-tags", "packages", "-count=1", "-run", "^TestPythonWheel$"))
-	t.add(r.goTest(ctx, slowStage, pkgs))
+	t.add(r.goTest(ctx, slowStage, pkgs, "-skip", ownStageTests, "-p", packagesAtOnce))
 	return t
 }

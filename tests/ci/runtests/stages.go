@@ -43,18 +43,6 @@ const (
 	byName                // other stages include its tests
 )
 
-// concurrent are the packages whose tests run under the race detector, as
-// prefixes of the import path below the module.
-var concurrent = []string{
-	"api/server", "broadcast", "client", "cluster", "engine", "raftfsm", "internal/net/memnet", "internal/vfs",
-	"internal/store/accel", "internal/console/activity", "internal/net/certs", "internal/net/connlimit", "internal/console", "cmd/internal/bulk",
-	"snapshot", "objectstore", "internal/quota", "internal/store/gaps", "internal/jobs",
-}
-
-// sequential are those of them that start goroutines only in tests with "Concurrent" in
-// their name. make test-slow spares the race detector the others, which take minutes.
-var sequential = []string{"broadcast/meta", "cluster/internal/rescale", "engine/state"}
-
 // twoEngines is the package whose tests run on both engines without the race
 // detector, and on engine/mem alone with it, where they take longest of all: make
 // test-slow leaves them to the stage unit.
@@ -70,7 +58,7 @@ const packagesAtOnce = "3"
 // stages lists the stages in the order in which they run.
 func stages() []stage {
 	return []stage{
-		{"build", "compile all packages and tests", 20 * time.Minute, quick, runBuild, nil},
+		{"build", "compile the product and its tests", 20 * time.Minute, quick, runBuild, nil},
 		{"rules", "gofmt, layering and dependency rules", 6 * time.Minute, quick, runRules, nil},
 		{fastStage, "the unit tests that need no cluster or RocksDB", 6 * time.Minute, byName, runFast, nil},
 		{"unit", "the ordinary tests of all packages", 20 * time.Minute, quick, runUnit, nil},
@@ -79,13 +67,13 @@ func stages() []stage {
 		{"compat", "data and interfaces of the released versions", 8 * time.Minute, quick, runCompat, nil},
 		{"demo", "three nodes, the flights job, a killed leader", 6 * time.Minute, quick, runDemo, nil},
 		{"java", "the Java client and the Flink backend", 20 * time.Minute, quick, runJava, prepareJava},
-		{slowStage, "what make test leaves out of the stages unit and crash", 20 * time.Minute, slow, runSlow, nil},
+		{slowStage, "what make test leaves out of unit, crash and compat", 20 * time.Minute, slow, runSlow, nil},
 		{"chaos", "simulated clusters, and real ones under faults", 12 * time.Minute, slow, runChaos, nil},
 		{"java-slow", "the Java linters and the tests tagged slow", 30 * time.Minute, slow, runSlowJava, nil},
 		{"flink", "the shaded jar in real Flink processes", 20 * time.Minute, slow, runFlink, nil},
 		{"kafka", "the consumers and a Flink job with a real broker", 15 * time.Minute, slow, runKafka, nil},
 		{"race", "the concurrent packages under the race detector", 20 * time.Minute, slow, runRace, prepareRace},
-		{"checks", "linters, generated code and the stage rules", 12 * time.Minute, slow, runChecks, prepareChecks},
+		{"checks", "linters and generated code", 12 * time.Minute, slow, runChecks, prepareChecks},
 		{"flink-demo", "a Flink job with failures and a rescale", 10 * time.Minute, longOnly, runFlinkDemo, nil},
 		{"rescale", "rescale operations with a fault at every step", 60 * time.Minute, longOnly, runRescale, nil},
 		{"packages", "the packages and the Helm chart, outside the checkout", 45 * time.Minute, longOnly, runPackages, nil},
@@ -96,8 +84,13 @@ func stages() []stage {
 // runBuild compiles before any test runs, so the compiler starves no cluster and a
 // test that builds a program repeats no work. Later stages report what does not compile.
 func runBuild(ctx context.Context, r *runner) tally {
+	tested, err := r.packages(ctx, func(p string) bool { return !r.opts.plain() || !underAny(p, toolPackages) })
+	if err != nil {
+		return failure("build", "go list", err.Error())
+	}
 	// In two steps, so that the tests of engine/rocks find its C++ in ccache.
-	return tally{CPU: r.check(ctx, "build", "go list", "sh", "-c", "go list -e -export ./... && go list -e -export -test ./...").CPU}
+	command := []string{"sh", "-c", `go list -e -export "$@" && go list -e -export -test "$@"`, "sh"}
+	return tally{CPU: r.check(ctx, "build", "go list", append(command, tested...)...).CPU}
 }
 
 func runRules(ctx context.Context, r *runner) tally {
@@ -107,8 +100,10 @@ func runRules(ctx context.Context, r *runner) tally {
 	return t
 }
 
-func runChecks(ctx context.Context, r *runner) tally {
-	t := runRules(ctx, r)
+func runChecks(ctx context.Context, r *runner) (t tally) {
+	if !r.opts.plain() { // make test has them
+		t = runRules(ctx, r)
+	}
 	t.add(r.check(ctx, "checks", "go vet ./...", vetCommand...))
 	t.add(r.check(ctx, "checks", "golangci-lint", lintCommand...))
 	t.add(r.check(ctx, "checks", "C++ warnings", cxxCommand...))
@@ -130,39 +125,6 @@ func runUnit(ctx context.Context, r *runner) tally {
 		return failure("unit", "go list", err.Error())
 	}
 	return r.goTest(ctx, "unit", slowestFirst(pkgs, twoEngines), "-skip", ownStageTests+"|"+r.leftOut(), "-p", packagesAtOnce, "-parallel", clustersAtOnce)
-}
-
-func racePackages(ctx context.Context, r *runner) ([]string, error) {
-	return r.packages(ctx, func(p string) bool {
-		if r.opts.long {
-			return !under(p, "tests/lint") && !under(p, "tests/ci")
-		}
-		return underAny(p, concurrent) && !(r.opts.plain() && p == twoEngines)
-	})
-}
-
-func runRace(ctx context.Context, r *runner) tally {
-	pkgs, err := racePackages(ctx, r)
-	if err != nil {
-		return failure("race", "go list", err.Error())
-	}
-	var few []string
-	for _, dir := range sequential {
-		if i := slices.IndexFunc(pkgs, func(p string) bool { return strings.HasSuffix(p, "/"+dir) }); i >= 0 && r.opts.plain() {
-			few = append(few, pkgs[i])
-			pkgs = slices.Delete(pkgs, i, i+1)
-		}
-	}
-	skip := ownStageTests
-	if r.opts.plain() {
-		skip += "|" + exactly(repeatingTests) + "/^(mem|[1-9])$"
-	}
-	pkgs = slowestFirst(slowestFirst(pkgs, "engine/rocks"), "client/keeltest/cluster")
-	t := r.goTest(ctx, "race", pkgs, "-race", "-skip", skip)
-	if few != nil {
-		t.add(r.goTest(ctx, "race", few, "-race", "-run", "Concurrent"))
-	}
-	return t
 }
 
 func runMeta(ctx context.Context, r *runner) tally {

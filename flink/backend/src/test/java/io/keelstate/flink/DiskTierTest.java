@@ -26,6 +26,7 @@ import org.apache.flink.runtime.state.KeyedStateHandle;
 import org.apache.flink.util.FileUtils;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 
@@ -128,6 +129,7 @@ class DiskTierTest {
     }
 
     @Test
+    @Tag("slow")
     void largeStateIsCopiedAfterARestoreThoughNobodyReadsIt() throws Exception {
         open();
         change(1);
@@ -148,6 +150,7 @@ class DiskTierTest {
     }
 
     @Test
+    @Tag("slow")
     void aSmallTierHoldsSomeKeyGroupsWithinItsSize() throws Exception {
         MemorySize size = MemorySize.parse("3mb");
         rig.config.set(KeelstateOptions.DISK_SIZE, size);
@@ -164,6 +167,7 @@ class DiskTierTest {
     }
 
     @Test
+    @Tag("slow")
     void aDamagedFileCostsOnlySpeed() throws Exception {
         rig.config.set(KeelstateOptions.DISK_SIZE, MemorySize.parse("32mb")); // which makes the memtables small
         open();
@@ -239,6 +243,7 @@ class DiskTierTest {
     }
 
     @Test
+    @Tag("slow")
     void itNoticesThatItsFilesWereDeletedThoughNothingIsWritten() throws Exception {
         open();
         change(1);
@@ -268,6 +273,7 @@ class DiskTierTest {
     }
 
     @Test
+    @Tag("slow")
     void aFileSystemThatOthersFillCostsOnlySpeed() throws Exception {
         mounted("size=32m", () -> {
             open();

@@ -17,6 +17,7 @@ import java.util.List;
 import java.util.OptionalLong;
 import org.apache.flink.api.common.JobID;
 import org.apache.flink.runtime.state.KeyGroupRange;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 
 /** The frozen bytes of docs/formats/resume-point.md, and fuzzing of their readers. */
@@ -73,6 +74,7 @@ class PointFormatsTest {
     }
 
     @Test
+    @Tag("slow")
     void timesStayFewAndCloseAfterAMillionPoints() {
         List<Long> times = List.of();
         for (long minute = 1; minute <= 1_000_000; minute++) {
