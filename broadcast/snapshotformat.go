@@ -9,8 +9,7 @@ import (
 	"hash/crc32"
 	"io"
 
-	"github.com/tidwall/btree"
-
+	"github.com/keelstate/keelstate/broadcast/internal/ordered"
 	"github.com/keelstate/keelstate/internal/base"
 )
 
@@ -205,7 +204,7 @@ func (d *snapshotReader) header() (*Snapshot, uint64, error) {
 	d.add(b[len(body):])
 	word := func(i int) uint64 { return binary.LittleEndian.Uint64(body[2+8*i:]) }
 	s := &Snapshot{
-		tree: btree.NewMap[string, *Entry](treeDegree), index: word(0),
+		tree: ordered.New[string, *Entry](treeDegree), index: word(0),
 		revision: base.Revision(word(1)), clock: word(2), compacted: base.Revision(word(3)),
 	}
 	if body[0] != 0 || body[1] != 0 || s.compacted > s.revision || version != s.formatVersion() {

@@ -9,8 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/tidwall/btree"
-
+	"github.com/keelstate/keelstate/broadcast/internal/ordered"
 	"github.com/keelstate/keelstate/internal/base"
 )
 
@@ -42,7 +41,7 @@ type Store struct {
 	// applyMu excludes Apply and Restore from each other. It guards tree, the
 	// writer's own tree: what is published shares its nodes, copy on write.
 	applyMu sync.Mutex
-	tree    *tree
+	tree    tree
 
 	// view is the newest published state; replaced only under mu, so that the
 	// history under mu and the view agree.
@@ -61,7 +60,7 @@ type Store struct {
 // New returns an empty store: index, revision and clock are zero.
 func New(opts Options) *Store {
 	opts.EnsureDefaults()
-	s := &Store{opts: opts, tree: btree.NewMap[string, *Entry](treeDegree)}
+	s := &Store{opts: opts, tree: ordered.New[string, *Entry](treeDegree)}
 	s.view.Store(&Snapshot{tree: s.tree.Copy()})
 	return s
 }

@@ -3,8 +3,7 @@ package broadcast
 import (
 	"strings"
 
-	"github.com/tidwall/btree"
-
+	"github.com/keelstate/keelstate/broadcast/internal/ordered"
 	"github.com/keelstate/keelstate/internal/base"
 )
 
@@ -28,7 +27,7 @@ type KV struct {
 
 // tree is the copy-on-write map. Its nodes hold pointers to entries, so that
 // the copy of a node on its first write after a Snapshot is small.
-type tree = btree.Map[string, *Entry]
+type tree = ordered.Map[string, *Entry]
 
 // treeDegree is a compromise by BenchmarkApplyPut: 8 is faster in small maps,
 // since less is copied, 32 in large ones with many writes per transaction.
@@ -37,7 +36,7 @@ const treeDegree = 16
 // Snapshot is the whole state after one applied command. It is immutable and
 // cheap to hold (BC5); keeping it keeps the entries that later writes replace.
 type Snapshot struct {
-	tree      *tree
+	tree      tree
 	index     uint64
 	revision  base.Revision
 	clock     uint64

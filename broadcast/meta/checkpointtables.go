@@ -5,31 +5,30 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/tidwall/btree"
-
+	"github.com/keelstate/keelstate/broadcast/internal/ordered"
 	"github.com/keelstate/keelstate/internal/base"
 )
 
 // checkpointTables are the decoded records of checkpoints and of the registry of
 // objects.
 type checkpointTables struct {
-	checkpoints *btree.Map[uint64, *Checkpoint]
+	checkpoints ordered.Map[uint64, *Checkpoint]
 	// shardsOf is ordered by (checkpoint, group), usesOf by (checkpoint, group,
 	// part), as numbersKey writes them.
-	shardsOf *btree.Map[string, *CheckpointShard]
-	usesOf   *btree.Map[string, *objectUse]
-	objects  *btree.Map[uint64, *Object]
-	byKey    *btree.Map[string, *Object]
+	shardsOf ordered.Map[string, *CheckpointShard]
+	usesOf   ordered.Map[string, *objectUse]
+	objects  ordered.Map[uint64, *Object]
+	byKey    ordered.Map[string, *Object]
 	// contents is ordered by (SHA-256, size, number of the object, offset).
-	contents *btree.Map[string, content]
-	plans    *btree.Map[uint64, *DeletePlan]
+	contents ordered.Map[string, content]
+	plans    ordered.Map[uint64, *DeletePlan]
 	// rollbacks is ordered by (operation, group).
-	rollbacks *btree.Map[string, *RollbackShard]
+	rollbacks ordered.Map[string, *RollbackShard]
 
-	participants *btree.Map[string, *Participant]
+	participants ordered.Map[string, *Participant]
 	// positions is ordered by (checkpoint, participant).
-	positions *btree.Map[string, *Position]
-	restored  *btree.Map[string, *RestoredPosition]
+	positions ordered.Map[string, *Position]
+	restored  ordered.Map[string, *RestoredPosition]
 }
 
 // content is a piece of an object.
@@ -40,18 +39,18 @@ type content struct {
 
 func newCheckpointTables() checkpointTables {
 	return checkpointTables{
-		checkpoints: btree.NewMap[uint64, *Checkpoint](tableDegree),
-		shardsOf:    btree.NewMap[string, *CheckpointShard](tableDegree),
-		usesOf:      btree.NewMap[string, *objectUse](tableDegree),
-		objects:     btree.NewMap[uint64, *Object](tableDegree),
-		byKey:       btree.NewMap[string, *Object](tableDegree),
-		contents:    btree.NewMap[string, content](tableDegree),
-		plans:       btree.NewMap[uint64, *DeletePlan](tableDegree),
-		rollbacks:   btree.NewMap[string, *RollbackShard](tableDegree),
+		checkpoints: ordered.New[uint64, *Checkpoint](tableDegree),
+		shardsOf:    ordered.New[string, *CheckpointShard](tableDegree),
+		usesOf:      ordered.New[string, *objectUse](tableDegree),
+		objects:     ordered.New[uint64, *Object](tableDegree),
+		byKey:       ordered.New[string, *Object](tableDegree),
+		contents:    ordered.New[string, content](tableDegree),
+		plans:       ordered.New[uint64, *DeletePlan](tableDegree),
+		rollbacks:   ordered.New[string, *RollbackShard](tableDegree),
 
-		participants: btree.NewMap[string, *Participant](tableDegree),
-		positions:    btree.NewMap[string, *Position](tableDegree),
-		restored:     btree.NewMap[string, *RestoredPosition](tableDegree),
+		participants: ordered.New[string, *Participant](tableDegree),
+		positions:    ordered.New[string, *Position](tableDegree),
+		restored:     ordered.New[string, *RestoredPosition](tableDegree),
 	}
 }
 

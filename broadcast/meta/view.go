@@ -7,9 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/tidwall/btree"
-
 	"github.com/keelstate/keelstate/broadcast"
+	"github.com/keelstate/keelstate/broadcast/internal/ordered"
 	"github.com/keelstate/keelstate/internal/base"
 )
 
@@ -27,20 +26,20 @@ type tables struct {
 	cluster    *Cluster
 	floor      *endedFloor
 	floorRev   base.Revision
-	counters   *btree.Map[string, *counterRecord]
-	nodes      *btree.Map[string, *Node]
-	shards     *btree.Map[uint64, *Shard]
-	keyspaces  *btree.Map[string, *Keyspace]
-	quotas     *btree.Map[string, *Quota]
-	idlePoints *btree.Map[string, *IdlePoint]
-	states     *btree.Map[string, *Declaration]
-	statesByID *btree.Map[uint32, *Declaration]
-	dropped    *btree.Map[uint32, *Declaration]
-	sessions   *btree.Map[uint64, *Session]
+	counters   ordered.Map[string, *counterRecord]
+	nodes      ordered.Map[string, *Node]
+	shards     ordered.Map[uint64, *Shard]
+	keyspaces  ordered.Map[string, *Keyspace]
+	quotas     ordered.Map[string, *Quota]
+	idlePoints ordered.Map[string, *IdlePoint]
+	states     ordered.Map[string, *Declaration]
+	statesByID ordered.Map[uint32, *Declaration]
+	dropped    ordered.Map[uint32, *Declaration]
+	sessions   ordered.Map[uint64, *Session]
 	// ended is ordered by (revision, id); endedByID finds the revision.
-	ended      *btree.Map[string, *EndedSession]
-	endedByID  *btree.Map[uint64, *EndedSession]
-	operations *btree.Map[uint64, *Operation]
+	ended      ordered.Map[string, *EndedSession]
+	endedByID  ordered.Map[uint64, *EndedSession]
+	operations ordered.Map[uint64, *Operation]
 
 	checkpointTables
 }
@@ -55,14 +54,14 @@ const tableDegree = 8
 
 func newTables() tables {
 	return tables{
-		counters: btree.NewMap[string, *counterRecord](tableDegree), nodes: btree.NewMap[string, *Node](tableDegree),
-		shards: btree.NewMap[uint64, *Shard](tableDegree), keyspaces: btree.NewMap[string, *Keyspace](tableDegree),
-		states: btree.NewMap[string, *Declaration](tableDegree), statesByID: btree.NewMap[uint32, *Declaration](tableDegree),
-		dropped: btree.NewMap[uint32, *Declaration](tableDegree), sessions: btree.NewMap[uint64, *Session](tableDegree),
-		ended: btree.NewMap[string, *EndedSession](tableDegree), endedByID: btree.NewMap[uint64, *EndedSession](tableDegree),
-		operations:       btree.NewMap[uint64, *Operation](tableDegree),
-		quotas:           btree.NewMap[string, *Quota](tableDegree),
-		idlePoints:       btree.NewMap[string, *IdlePoint](tableDegree),
+		counters: ordered.New[string, *counterRecord](tableDegree), nodes: ordered.New[string, *Node](tableDegree),
+		shards: ordered.New[uint64, *Shard](tableDegree), keyspaces: ordered.New[string, *Keyspace](tableDegree),
+		states: ordered.New[string, *Declaration](tableDegree), statesByID: ordered.New[uint32, *Declaration](tableDegree),
+		dropped: ordered.New[uint32, *Declaration](tableDegree), sessions: ordered.New[uint64, *Session](tableDegree),
+		ended: ordered.New[string, *EndedSession](tableDegree), endedByID: ordered.New[uint64, *EndedSession](tableDegree),
+		operations:       ordered.New[uint64, *Operation](tableDegree),
+		quotas:           ordered.New[string, *Quota](tableDegree),
+		idlePoints:       ordered.New[string, *IdlePoint](tableDegree),
 		checkpointTables: newCheckpointTables(),
 	}
 }
