@@ -228,7 +228,7 @@ compat test-long: flink-tools flink-jar
 compat: deps ## compatibility with earlier versions, including rolling upgrades under load
 	@$(runtests) -stages compat -long
 
-compat-short: deps ## the part of it that make test runs; needs no git history
+compat-short: deps ## the part of it that CI runs; needs no git history
 	@$(runtests) -stages compat
 
 chaos: deps ## simulated clusters, and real ones under faults, for some minutes
@@ -247,13 +247,15 @@ sim: deps ## the cluster in simulated time, an hour for each seed: SEEDS=1-20 KI
 soak: node keelctl harness ## the same for 150 minutes (or DURATION=), in long episodes
 	@$(jepsen_run) --duration $(call duration_or,150m) --episode 3m $(ARGS)
 
-# The last episode may begin at minute 90. GOMAXPROCS sets the number of compaction threads.
+# The last episode may begin at minute 90. GOMAXPROCS sets the number of compaction threads. With the
+# harness's own pace of snapshots and checkpoints, two cores do little else.
 .PHONY: endurance
 endurance: dist chaos-tools ## the packaged release under everything for 90 minutes, with a check for leaks
 	@rm -rf .bench/release && mkdir -p .bench/release
 	@tar -C .bench/release --strip-components=1 -xzf dist/keelstate-*-linux-*.tar.gz
 	@.bench/release/$(jepsen_run) --everything --check-growth --keep-data --node-env GOMAXPROCS=6 \
-	  --rate 20 --keys 16 --batch 6 --clients 2 --workers 3 --episode 2m --duration $(call duration_or,90m) $(ARGS)
+	  --rate 20 --keys 16 --batch 6 --clients 2 --workers 3 --log-size 6MiB --node-flag=--checkpoint-interval=40s \
+	  --episode 2m --duration $(call duration_or,90m) $(ARGS)
 
 # Each planted bug is built with an overlay and hunted with the simulation, then
 # with real processes: -by, -only and more in ARGS (jepsen/mutants).

@@ -21,5 +21,6 @@ if command -v flock >/dev/null 2>&1; then
     ! there || exit 0
 fi
 echo "tools: building versitygw $version (once; about a minute and a half of one core)" >&2
+# As in the Makefile, so that the tests reuse the compiled standard library.
 GOBIN=$bin GOFLAGS=-mod=mod "${GO:-go}" install -gcflags=all=-dwarf=false -ldflags='-s -w' "$module@$version"
 echo "$version" >"$stamp"

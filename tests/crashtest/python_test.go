@@ -82,21 +82,36 @@ func (p python) start(t *testing.T, c *nodes, modules ...string) (finish func())
 
 func TestKillUnderThePythonClient(t *testing.T) {
 	t.Parallel()
-	p, c := installPython(t), placeNodes(t, "node", "rocks")
-	c.args = []string{"--object-store", "file://" + t.TempDir()}
-	for i := range c.n {
-		c.start(i)
+	p, others := installPython(t), otherPythonModules(t)
+	// The modules mostly wait, so two clusters share them.
+	onCluster := func(name string, test func(*testing.T, *nodes)) {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := placeNodes(t, "node", "rocks")
+			c.args = []string{"--object-store", "file://" + t.TempDir()}
+			for i := range c.n {
+				c.start(i)
+			}
+			c.found(3)
+			test(t, c)
+		})
 	}
-	c.found(3)
-	client := c.client()
-	p.start(t, c, "test_rollback")() // before the Go client writes
-	checkSamples := writeSamples(t, client)
-	p.start(t, c, "test_interop")()
-	t.Run("Go reads what Python wrote", checkSamples)
-	for _, module := range otherPythonModules(t) {
-		p.start(t, c, module)()
-	}
-	p.failOver(t, c, client)
+	onCluster("first", func(t *testing.T, c *nodes) {
+		client := c.client()
+		p.start(t, c, "test_rollback")() // before the Go client writes
+		checkSamples := writeSamples(t, client)
+		p.start(t, c, "test_interop")()
+		t.Run("Go reads what Python wrote", checkSamples)
+		for _, module := range others[:len(others)/2] {
+			p.start(t, c, module)()
+		}
+		p.failOver(t, c, client)
+	})
+	onCluster("second", func(t *testing.T, c *nodes) {
+		for _, module := range others[len(others)/2:] {
+			p.start(t, c, module)()
+		}
+	})
 }
 
 // otherPythonModules finds the test modules that need no Go test to prepare for them, so a new one runs unasked.

@@ -109,14 +109,9 @@ func TestEveryTestRunsInMakeTestOrMakeTestSlow(t *testing.T) {
 			}
 		}
 	}
-	for _, test := range slices.Concat(raceSample, bulkTests) {
+	for _, test := range slices.Concat(raceSample, bulkTests, slowTests) {
 		if !slices.Contains(slices.Concat(slices.Collect(maps.Values(all))...), test) {
-			t.Errorf("the stage race names %s, which does not exist", test)
-		}
-	}
-	for _, test := range slowTests {
-		if !slices.Contains(all["github.com/keelstate/keelstate/tests/crashtest"], test) {
-			t.Errorf("slowTests names %s, which does not exist", test)
+			t.Errorf("a stage names %s, which does not exist", test)
 		}
 	}
 }

@@ -9,12 +9,16 @@ import (
 const slowStage = "slow"
 
 // toolPackages are the tools that test and measure the product.
-var toolPackages = []string{"tests/ci", "jepsen", "cmd/keelstate-jepsen", "bench"}
+var toolPackages = []string{"tests/ci", "jepsen", "cmd/keelstate-jepsen", "bench", "internal/failpoint"}
 
-// slowTests are in tests/crashtest.
+// homesOfSlowTests are the packages of slowTests.
+var homesOfSlowTests = []string{"./tests/crashtest", "./tests/compat"}
+
 var slowTests = []string{
 	// These need a browser or Prometheus.
 	"TestKillAndSplitInTheConsole", "TestKillWithManyShardsInTheConsole", "TestKillWatchedByPrometheus", "TestAlertsPassPromtool",
+	// These build apidiff.
+	"TestCompatGoAPI", "TestCompatGoAPIAllowsOnlyInternalMoves",
 	// These need a second build of the node, with failpoints.
 	"TestCrashAtEveryFailpoint", "TestCrashOfAllNodesBetweenFreezeAndAbsorb", "TestKillInASplitOrMergeThenExport",
 	// These take long, and make test has shorter tests of the same features.
@@ -39,7 +43,7 @@ func runSlow(ctx context.Context, r *runner) tally {
 	if err != nil {
 		return failure(slowStage, "go list", err.Error())
 	}
-	t := r.goTest(ctx, slowStage, []string{"./tests/crashtest"}, "-count=1", "-parallel", "3", "-run", exactly(slowTests))
+	t := r.goTest(ctx, slowStage, homesOfSlowTests, "-count=1", "-parallel", "3", "-run", exactly(slowTests))
 	t.add(r.goTest(ctx, slowStage, []string{"./tests/packaging"}, "-tags", "packages", "-count=1", "-run", "^TestPythonWheel$"))
 	t.add(r.goTest(ctx, slowStage, pkgs, "-skip", ownStageTests, "-p", packagesAtOnce))
 	return t

@@ -84,7 +84,9 @@ func stages() []stage {
 // runBuild compiles before any test runs, so the compiler starves no cluster and a
 // test that builds a program repeats no work. Later stages report what does not compile.
 func runBuild(ctx context.Context, r *runner) tally {
-	tested, err := r.packages(ctx, func(p string) bool { return !r.opts.plain() || !underAny(p, toolPackages) })
+	tested, err := r.packages(ctx, func(p string) bool {
+		return !r.opts.plain() || !underAny(p, toolPackages) && !chaos(p)
+	})
 	if err != nil {
 		return failure("build", "go list", err.Error())
 	}
