@@ -46,5 +46,7 @@ func runSlow(ctx context.Context, r *runner) tally {
 	t := r.goTest(ctx, slowStage, homesOfSlowTests, "-count=1", "-parallel", "3", "-run", exactly(slowTests))
 	t.add(r.goTest(ctx, slowStage, []string{"./tests/packaging"}, "-tags", "packages", "-count=1", "-run", "^TestPythonWheel$"))
 	t.add(r.goTest(ctx, slowStage, pkgs, "-skip", ownStageTests, "-p", packagesAtOnce))
+	// Some of the runner's own tests are named after the stages, which leave them alone.
+	t.add(r.goTest(ctx, slowStage, []string{"./tests/ci/runtests"}, "-run", ownStageTests))
 	return t
 }
