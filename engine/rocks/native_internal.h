@@ -127,7 +127,7 @@ struct ks_store : keelstate::Counted {
   rocksdb::DB* db = nullptr;  // borrowed from grocksdb
   std::mutex mu;              // guards families
   std::unordered_map<uint32_t, const ks_family*> families;
-  // Both stop manual compactions: the first for good, the second for one clip.
+  // Stops manual compactions for good.
   std::atomic<bool> interrupted{false};
 };
 
