@@ -25,7 +25,7 @@ func (d *drawing) resources() (all []figure) {
 			value := e.Resources[r.Name]
 			p.bar(e.BeginNs, e.EndNs, 0, value/top, color(0), 0.6, fmt.Sprintf("episode %d: %.0f", e.Number, value))
 		}
-		f := figure{Title: "At rest: " + r.Title, Note: "all nodes together, after each episode", SVG: p.svg()}
+		f := figure{Title: "At rest: " + r.Title, Note: "the whole cluster, after each episode", SVG: p.svg()}
 		if r.Cycles {
 			f.Note += "; it rises and falls by design, and its growth is not judged"
 		}

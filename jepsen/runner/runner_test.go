@@ -132,10 +132,12 @@ keelstate_leader_more{group="1"} 5
 keelstate_snapshots_total{group="2",what="taken"} 3
 keelstate_snapshots_total{group="2",what="sent"} 4
 process_resident_memory_bytes 1.5e+07
+keelstate_memory_bytes{pool="block-cache"} 9
 unknown 7
 `))
 	must(t, err)
 	want := map[string]float64{"keelstate_leader:1": 1, "keelstate_leader:system": 0, "keelstate_snapshots_total:2": 7, "process_resident_memory_bytes": 1.5e7}
+	want["keelstate_memory_bytes:block-cache"] = 9
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("%v", got)
 	}

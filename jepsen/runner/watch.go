@@ -29,6 +29,7 @@ var sampled = []string{
 	"keelstate_replica_damaged", "keelstate_replicas_damaged_total", "keelstate_snapshots_total", "keelstate_write_queue_requests",
 	"keelstate_raftlog_oldest_fsync_seconds", "keelstate_node_ready", "process_resident_memory_bytes", "process_open_fds", "go_goroutines",
 	"keelstate_branched_marks", "keelstate_checkpoint_object_bytes",
+	"keelstate_memory_bytes", "keelstate_memory_limit_bytes",
 }
 
 // maxMetricsBytes bounds a node's answer.
@@ -80,7 +81,7 @@ func scrape(ctx context.Context, client *http.Client, url string) (map[string]fl
 }
 
 // parseMetrics reads the text format of Prometheus as far as it is needed: of
-// the labels it takes the group, and sums over the others.
+// the labels it takes the group or pool, and sums over the others.
 func parseMetrics(r io.Reader) (map[string]float64, error) {
 	values := map[string]float64{}
 	in := bufio.NewScanner(r)
@@ -96,9 +97,11 @@ func parseMetrics(r io.Reader) (map[string]float64, error) {
 		if labelled {
 			labels, value, _ := strings.Cut(rest, "} ")
 			rest = value
-			if _, after, ok := strings.Cut(labels, `group="`); ok {
-				group, _, _ := strings.Cut(after, `"`)
-				name += ":" + group
+			for _, label := range []string{`group="`, `pool="`} {
+				if _, after, ok := strings.Cut(labels, label); ok {
+					part, _, _ := strings.Cut(after, `"`)
+					name += ":" + part
+				}
 			}
 		}
 		v, err := strconv.ParseFloat(strings.TrimSpace(rest), 64)

@@ -29,14 +29,15 @@ type Resource struct {
 	Name, Title string
 	// Cycles says that it rises and falls by design, so it is only drawn.
 	Cycles bool
-	// metric is empty for what is read from the disks.
+	// metric is empty for what Add works out itself.
 	metric string
-	// shared says that each node reports the amount of the whole cluster.
-	shared bool
+	// largest says that the largest amount of any node counts, and not the sum.
+	largest bool
 }
 
-// The resources that are read from the disks.
+// The resources that have no metric.
 const (
+	nodeMemory    = "node_memory_bytes"
 	diskBytes     = "disk_bytes"
 	diskFiles     = "disk_files"
 	logBytes      = "log_bytes"
@@ -45,14 +46,16 @@ const (
 
 // Resources are in the order of the report.
 var Resources = []Resource{
-	{Name: "memory_bytes", Title: "resident memory", metric: "process_resident_memory_bytes"},
+	// A process starts small and its block cache fills, so the sum mostly shows how long ago the nodes were killed.
+	{Name: "memory_bytes", Title: "resident memory", metric: "process_resident_memory_bytes", Cycles: true},
+	{Name: nodeMemory, Title: "the largest node's memory outside its block cache", largest: true},
 	{Name: diskBytes, Title: "bytes on disk"},
 	{Name: diskFiles, Title: "files on disk"},
 	{Name: "open_files", Title: "open files", metric: "process_open_fds"},
 	{Name: "goroutines", Title: "goroutines", metric: "go_goroutines"},
 	{Name: "marks", Title: "marks", metric: "keelstate_branched_marks"},
 	{Name: "checkpoint_bytes", Title: "bytes of checkpoints", metric: "keelstate_checkpoint_object_bytes",
-		shared: true},
+		largest: true},
 	{Name: logBytes, Title: "bytes of Raft log files", Cycles: true},
 	{Name: snapshotBytes, Title: "bytes of the newest snapshots", Cycles: true},
 }

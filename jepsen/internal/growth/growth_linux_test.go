@@ -81,3 +81,15 @@ func TestOnlyWhatIsBoundedByDesignIsCountedApart(t *testing.T) {
 		t.Error("a missing directory counts as empty")
 	}
 }
+
+func TestABlockCacheIsLeftOutOnlyWithinItsLimit(t *testing.T) {
+	got := Use{}
+	for _, node := range []struct{ resident, cache, want float64 }{{300, 90, 210}, {150, 10, 210}, {400, 190, 300}} {
+		err := Add(got, Use{"process_resident_memory_bytes": node.resident, "keelstate_memory_bytes:go-heap": 50,
+			"keelstate_memory_bytes:block-cache": node.cache, "keelstate_memory_limit_bytes:block-cache": 100},
+			t.TempDir())
+		if err != nil || got[nodeMemory] != node.want {
+			t.Errorf("after %+v: %v, %v", node, got[nodeMemory], err)
+		}
+	}
+}

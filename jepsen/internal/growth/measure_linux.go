@@ -13,20 +13,22 @@ import (
 // one that is being written.
 const logGarbage = 5 * 64 << 20
 
-// Add adds what one node uses. A metric's name may be followed by a colon and a group.
+// Add adds what one node uses. A metric's name may be followed by a colon and a group or pool.
 func Add(use Use, metrics map[string]float64, dataDir string) error {
 	sums := map[string]float64{}
 	for series, value := range metrics {
 		name, _, _ := strings.Cut(series, ":")
 		sums[name] += value
 	}
-	disk, err := readDisk(os.DirFS(dataDir))
-	disk[diskBytes] += max(0, disk[logBytes]-2*sums["keelstate_raft_log_bytes"]-logGarbage)
+	own, err := readDisk(os.DirFS(dataDir))
+	own[diskBytes] += max(0, own[logBytes]-2*sums["keelstate_raft_log_bytes"]-logGarbage)
+	cache := min(metrics["keelstate_memory_bytes:block-cache"], metrics["keelstate_memory_limit_bytes:block-cache"])
+	own[nodeMemory] = metrics["process_resident_memory_bytes"] - cache
 	for _, r := range Resources {
-		if r.shared {
-			use[r.Name] = max(use[r.Name], sums[r.metric])
+		if amount := sums[r.metric] + own[r.Name]; r.largest {
+			use[r.Name] = max(use[r.Name], amount)
 		} else {
-			use[r.Name] += sums[r.metric] + disk[r.Name]
+			use[r.Name] += amount
 		}
 	}
 	return err
