@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strconv"
+	"syscall"
 	"time"
 
 	"github.com/keelstate/keelstate/jepsen/host"
@@ -49,38 +50,41 @@ func (e *Env) starve(choose chooser) func(context.Context, *rand.Rand) (*Injecti
 func (e *Env) outOfMemory(_ context.Context, rnd *rand.Rand) (*Injection, error) {
 	nodes := e.one(rnd)
 	limit := int64(32+rnd.IntN(64)) << 20
-	return e.thenUp(inject(nodes, fmt.Sprintf("%d MiB of memory for %s", limit>>20, nodes[0].ID), func(n *host.Node) error {
-		// A limit below what is in use is refused if nothing can be given back.
-		if err := n.Group.LimitMemory(limit); err != nil {
-			return fmt.Errorf("%w: %w", ErrNotNow, err)
-		}
-		return nil
-	}, func(n *host.Node) error { return n.Group.LimitMemory(0) }))
+	// Version 1 of control groups refuses a limit below what cannot be given back, so take the least that it accepts.
+	err := nodes[0].Group.LimitMemory(limit)
+	for errors.Is(err, syscall.EBUSY) {
+		limit += limit / 50
+		err = nodes[0].Group.LimitMemory(limit)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrNotNow, err)
+	}
+	return e.thenUp(inject(nodes, fmt.Sprintf("%d MiB of memory for %s", limit>>20, nodes[0].ID),
+		func(*host.Node) error { return nil }, func(n *host.Node) error { return n.Group.LimitMemory(0) }))
 }
 
 // transfer moves the leadership of a shard. There is nothing to heal.
 func (e *Env) transfer(ctx context.Context, rnd *rand.Rand) (*Injection, error) {
-	leaders, err := e.Fleet.Leaders(ctx)
-	if err != nil || len(leaders) == 0 {
+	shards, err := e.Fleet.Shards(ctx)
+	shards = slices.DeleteFunc(shards, func(s host.Shard) bool { return s.Leader == "" })
+	if err != nil || len(shards) == 0 {
 		return nil, fmt.Errorf("no leader is known: %w", errors.Join(err, ErrNotNow))
 	}
-	var shards []int
-	for shard := range leaders {
-		shards = append(shards, shard)
-	}
-	slices.Sort(shards)
-	shard := shards[rnd.IntN(len(shards))]
-	others := slices.DeleteFunc(names(e.all(rnd)), func(id string) bool { return id == leaders[shard] })
+	chosen := shards[rnd.IntN(len(shards))]
+	shard, leader := chosen.ID, chosen.Leader
+	others := slices.DeleteFunc(names(e.all(rnd)), func(id string) bool {
+		return id == leader || !slices.Contains(chosen.Replicas, id)
+	})
 	if len(others) == 0 {
-		return nil, fmt.Errorf("there is nobody to lead but %s: %w", leaders[shard], ErrNotNow)
+		return nil, fmt.Errorf("there is nobody to lead but %s: %w", leader, ErrNotNow)
 	}
 	outcome, idle := "done", false
 	if _, err := e.Fleet.Ctl(ctx, "shard", "transfer", strconv.Itoa(shard), "--to", others[0], "--timeout", "5s"); err != nil {
 		// Under other faults this is nothing special.
 		outcome, idle = "it failed: "+err.Error(), true
 	}
-	in := newInjection([]string{leaders[shard], others[0]},
-		fmt.Sprintf("transfer of shard %d from %s to %s: %s", shard, leaders[shard], others[0], outcome),
+	in := newInjection([]string{leader, others[0]},
+		fmt.Sprintf("transfer of shard %d from %s to %s: %s", shard, leader, others[0], outcome),
 		func(context.Context) error { return nil })
 	in.Idle = idle
 	return in, nil
