@@ -193,7 +193,9 @@ func (e *episode) prepare(ctx context.Context) (err error) {
 		e.stores = append(e.stores, s)
 	}
 	for n, name := range e.recorded() {
-		w, _ := workload.New(name, workload.Config{Prefix: fmt.Sprintf("e%d", e.Number), Seed: e.Seed + uint64(n), Rate: e.Rate, Keys: e.Keys, Batch: e.Batch, AnyReplica: true, Served: &e.served, Wrote: &e.wrote})
+		w, _ := workload.New(name, workload.Config{Prefix: fmt.Sprintf("e%d", e.Number), Seed: e.Seed + uint64(n),
+			Rate: e.Rate, Keys: e.Keys, Batch: e.Batch, AnyReplica: true, Served: &e.served, Wrote: &e.wrote,
+			CompactionPeriod: e.pace().compaction})
 		// Each workload begins with another client, so that all are used alike.
 		if err := w.Setup(ctx, append(append([]workload.Client(nil), e.stores[n%len(e.stores):]...), e.stores[:n%len(e.stores)]...), e.rec); err != nil {
 			return fmt.Errorf("workload %s: %w", name, err)

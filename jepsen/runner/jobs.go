@@ -39,14 +39,14 @@ func (o *Options) jobs() []string {
 }
 
 // pace is how often the harness does what costs a file, or a part of one, for each state.
-type pace struct{ checkpoint, checkpointTimeout, verify, retune time.Duration }
+type pace struct{ checkpoint, checkpointTimeout, verify, retune, compaction time.Duration }
 
 // pace is slower beside jobs, which have dozens of states.
 func (o *Options) pace() pace {
 	if len(o.jobs()) > 0 {
-		return pace{15 * time.Second, 40 * time.Second, 5 * time.Second, 3 * time.Second}
+		return pace{15 * time.Second, 40 * time.Second, 5 * time.Second, 3 * time.Second, 20 * time.Second}
 	}
-	return pace{checkpointInterval, checkpointTimeout, readPause, 300 * time.Millisecond}
+	return pace{checkpointInterval, checkpointTimeout, readPause, 300 * time.Millisecond, time.Second}
 }
 
 // findFlink leaves that workload out if the machine cannot run it, unless it was named.

@@ -40,6 +40,8 @@ type Config struct {
 	// succeeds. Wrote, if not nil, is when the newest of those that change something
 	// began that have succeeded.
 	Served, Wrote *atomic.Int64
+	// CompactionPeriod is that of states with a TTL; 0 is 1 s. Each compaction flushes all states of its shard.
+	CompactionPeriod time.Duration
 }
 
 func (c Config) withDefaults() Config {

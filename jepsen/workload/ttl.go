@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -48,7 +49,7 @@ func (e *expiring) Setup(ctx context.Context, clients []Client, rec *history.Rec
 		if e.marks[c.product()], err = keel.DeclareReducing(ctx, k, "ttl-marks", "sum", keel.Int64); err != nil {
 			return err
 		}
-		k = k.WithTTL(keel.TTL{Duration: timeToLive, CompactionPeriod: time.Second})
+		k = k.WithTTL(keel.TTL{Duration: timeToLive, CompactionPeriod: cmp.Or(e.cfg.CompactionPeriod, time.Second)})
 		if e.sums[c.product()], err = keel.DeclareReducing(ctx, k, "ttl", "sum", keel.Int64); err != nil {
 			return err
 		}
