@@ -48,13 +48,15 @@ func (r *run) findShards(ctx context.Context) {
 func (r *run) lookAtFiles(ctx context.Context) check.Result {
 	ctx, cancel := context.WithTimeout(ctx, lookLimit)
 	defer cancel()
-	began, keys := time.Now(), 0
+	began, keys, waited := time.Now(), 0, ""
 	t, err := rescaler.Cluster(r.fleet.Endpoints()).Topology(ctx)
 	for i := 0; i < len(r.fleet.Nodes) && err == nil; i++ {
 		until(ctx, 500*time.Millisecond, func() bool {
 			var read int
 			read, err = rescaler.CheckFiles(t, r.fleet.Nodes[i].ID, r.fleet.Nodes[i].Disk.DataDir())
-			keys += read
+			if keys += read; err != nil {
+				waited = fmt.Sprintf("; after %.0f s: %v", time.Since(began).Seconds(), err)
+			}
 			return err == nil
 		})
 	}
@@ -64,6 +66,7 @@ func (r *run) lookAtFiles(ctx context.Context) check.Result {
 		res.Verdict, res.Text = check.Fail, fmt.Sprintf("%s after healing: %v", lookLimit, err)
 	} else if keys > 0 {
 		res.Text = fmt.Sprintf("each replica has one store, and %d keys in SST files are within their shards", keys)
+		res.Text += waited
 	}
 	return res
 }
