@@ -13,6 +13,7 @@ import (
 
 	"github.com/keelstate/keelstate/cluster"
 	"github.com/keelstate/keelstate/engine/state"
+	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/testcluster"
 )
 
@@ -460,6 +461,9 @@ func TestReadThatMeetsDamageHasTheReplicaRebuilt(t *testing.T) {
 			k.Eventually("the replica has it all", func() error { return k.level(victim) })
 			if err := read(k, victim); err == nil {
 				t.Fatal("nothing met the damage")
+			} else if name != "hash" && (errors.Is(err, base.ErrCorrupt) || !errors.Is(err, base.ErrNotReady) ||
+				!strings.Contains(err.Error(), filepath.Base(path))) {
+				t.Errorf("a client would not try again, or is not told the file: %v", err)
 			}
 			k.Eventually("the replica is rebuilt", func() error {
 				if k.generation(victim) == before {

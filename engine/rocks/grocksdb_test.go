@@ -97,6 +97,7 @@ func TestLibraryErrorsKeepTheirClass(t *testing.T) {
 	s.db.DisableManualCompaction()
 	expect(s.Compact(), base.ErrClosed)
 	expect(classify(errors.New("Result incomplete: cancelled")), context.Canceled)
+	expect(classify(errors.New("IO error: While pread offset 1 len 9: /d/1.sst: Input/output error")), syscall.EIO)
 	expect(classify(errors.New("Resource busy: ")), base.ErrInternal)
 }
 

@@ -11,6 +11,8 @@ import (
 
 const ioError = "IO error: "
 
+var errBadFile = errors.Join(base.ErrCorrupt, base.ErrBadFile)
+
 // statusClasses maps RocksDB statuses to error classes; the first match wins. The
 // C API gives only a status's text, which starts with its code and subcode. The
 // rest can hold any path, so only the start is compared.
@@ -18,11 +20,11 @@ var statusClasses = []struct {
 	prefix string
 	class  error
 }{
-	{"Corruption: ", base.ErrCorrupt},
+	{"Corruption: ", errBadFile},
 	{ioError + "No space left on device", errors.Join(base.ErrDiskFailed, syscall.ENOSPC)},
 	// RocksDB opens only files that its own files name, so a missing one is corruption.
-	{ioError + "No such file or directory", base.ErrCorrupt},
-	{"NotFound: No such file or directory", base.ErrCorrupt},
+	{ioError + "No such file or directory", errBadFile},
+	{"NotFound: No such file or directory", errBadFile},
 	{ioError + "lock hold by current process", base.ErrConflict},
 	{ioError + "While lock file", base.ErrConflict},
 	{ioError, base.ErrDiskFailed},
@@ -34,11 +36,11 @@ var statusClasses = []struct {
 	{"Not implemented: ", base.ErrUnsupported},
 }
 
-// limitErrors are limits of the process. An I/O error ends with the text of its errno.
-var limitErrors = []syscall.Errno{syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.EFBIG}
+// errnos are limits of the process, and a disk that fails. An I/O error ends with the text of its errno.
+var errnos = []syscall.Errno{syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.EFBIG, syscall.EIO}
 
 func classOf(status string) error {
-	for _, errno := range limitErrors {
+	for _, errno := range errnos {
 		if strings.HasPrefix(status, ioError) && strings.HasSuffix(strings.ToLower(status), ": "+errno.Error()) {
 			return errors.Join(base.ErrDiskFailed, errno) // the store has stopped all the same
 		}

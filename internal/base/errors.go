@@ -122,6 +122,9 @@ var (
 	ErrDiskFailed    = define("disk_failed", OutcomeUnknown, false, "the disk failed a write or an fsync")
 )
 
+// ErrBadFile comes with ErrCorrupt when a file is at fault, and not what every replica has stored.
+var ErrBadFile = errors.New("a file is missing or fails its checks")
+
 // Error is an error with the details that a client needs to act. It wraps its
 // cause, which should be (or wrap) a sentinel.
 type Error struct {

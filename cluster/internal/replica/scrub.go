@@ -43,12 +43,16 @@ const suspectBytesPerSecond = 128 << 20
 // damaged, and so rebuilt if they are. What a read says is not believed alone: it
 // may be of what was asked for, or of a transfer from the disk. It returns err.
 func (r *Replica) Suspect(err error) error {
-	if !errors.Is(err, base.ErrCorrupt) || r.scrubs.giving.Load() || !r.scrubs.looking.CompareAndSwap(false, true) {
+	damage := errors.Is(err, base.ErrCorrupt) || r.badSector(err)
+	if !damage || r.scrubs.giving.Load() || !r.scrubs.looking.CompareAndSwap(false, true) {
 		return err
 	}
 	r.Logger.Error("a read met damage; the replica is scrubbed", "error", err)
 	r.Spawn(func() {
 		defer r.scrubs.looking.Store(false)
+		if ofThisDisk(err) {
+			r.leaveOffice() // the reader should not wait for the scrub
+		}
 		if _, serr := r.scrub(r.Ctx, suspectBytesPerSecond); serr != nil && r.Ctx.Err() == nil {
 			r.Logger.Warn("scrubbing after a read met damage", "error", serr)
 		}
@@ -188,7 +192,8 @@ func (r *Replica) scrub(ctx context.Context, rate int64) (*ScrubResult, error) {
 		err := part.verify(p.pace)
 		switch {
 		case err == nil:
-		case errors.Is(err, base.ErrCorrupt), errors.Is(err, base.ErrFormatVersion): // the version was known when it was opened
+		case r.badSector(err), errors.Is(err, base.ErrCorrupt),
+			errors.Is(err, base.ErrFormatVersion): // the version was known when it was opened
 			out.Findings = append(out.Findings, ScrubFinding{Part: part.name, Detail: bounded(err.Error())})
 			damage = append(damage, err)
 			r.Logger.Error("a scrub found damage", "part", part.name, "found", err)
@@ -280,7 +285,7 @@ func (r *Replica) leaveOffice() {
 		if err != nil || !st.Voter || !st.Ready || st.Damage != "" || st.DamageFound {
 			continue
 		}
-		r.Logger.Info("handing over: a scrub found damage here", "to", string(rep.Node))
+		r.Logger.Info("handing over: there is damage here", "to", string(rep.Node))
 		ctx, cancel := context.WithTimeout(r.Ctx, raftgroup.ConfigTimeout)
 		err = r.TransferTo(ctx, rep.Node)
 		cancel()

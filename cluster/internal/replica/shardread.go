@@ -75,7 +75,7 @@ func (r *Replica) Read(ctx context.Context, req *ReadRequest) (*ReadReply, error
 	reply, err := r.answerRefreshed(ctx, req)
 	if err != nil {
 		r.metrics.Refused(err)
-		return nil, r.detailed(r.Suspect(err))
+		return nil, r.detailed(r.readFailed(err))
 	}
 	return reply, nil
 }
@@ -130,7 +130,9 @@ func (r *Replica) answerFrom(ctx context.Context, v *raftfsm.ReadView, req *Read
 		return nil, err
 	}
 	for _, err := range failed {
-		_ = r.Suspect(err)
+		if err := r.readFailed(err); errors.Is(err, base.ErrNotReady) {
+			return nil, err // clients retry only whole reads
+		}
 	}
 	reply.Errs = failed
 	if len(queries) == 1 && failed[0] == nil && reply.Answers[0].Groups != nil {
@@ -247,7 +249,7 @@ func (r *Replica) Scan(ctx context.Context, req *ScanRequest) (*Scan, error) {
 	s, err := r.openScan(ctx, req)
 	if err != nil {
 		r.metrics.Refused(err)
-		return nil, r.detailed(err)
+		return nil, r.detailed(r.readFailed(err))
 	}
 	return s, nil
 }
@@ -298,7 +300,7 @@ func (s *Scan) Next(ctx context.Context) (items []state.ScanItem, cursor []byte,
 		s.query.Cursor = next
 	}
 	if err != nil {
-		return nil, nil, false, s.of.Suspect(err)
+		return nil, nil, false, s.of.readFailed(err)
 	}
 	if err := s.expiry.finish(ctx, s.of, s.view); err != nil && !errors.Is(err, errExpiredMeanwhile) {
 		return nil, nil, false, s.of.detailed(err)
