@@ -5,9 +5,11 @@ import "C"
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/keelstate/keelstate/engine"
+	"github.com/keelstate/keelstate/internal/base"
 )
 
 var _ engine.Trimmer = (*Store)(nil)
@@ -30,7 +32,8 @@ func (s *Store) Trim(ctx context.Context, lo, hi []byte) error {
 		if f.id == engine.MetaFamily {
 			continue
 		}
-		if err := s.orReopen(take(C.ks_trim(s.c, f.ref, nativeRange(lo, hi)))); err != nil {
+		err := s.orReopen(take(C.ks_trim(s.c, f.ref, nativeRange(lo, hi))))
+		if err != nil && !errors.Is(err, base.ErrNotFound) { // the family may have been dropped meanwhile
 			return fmt.Errorf("trimming family %d of store %s: %w", f.id, s.dir, err)
 		}
 	}
