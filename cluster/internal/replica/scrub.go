@@ -43,7 +43,8 @@ const suspectBytesPerSecond = 128 << 20
 // damaged, and so rebuilt if they are. What a read says is not believed alone: it
 // may be of what was asked for, or of a transfer from the disk. It returns err.
 func (r *Replica) Suspect(err error) error {
-	damage := errors.Is(err, base.ErrCorrupt) || r.badSector(err)
+	// The files of a replica that has left the node are removed under their last users.
+	damage := (errors.Is(err, base.ErrCorrupt) || r.badSector(err)) && r.Ctx.Err() == nil
 	if !damage || r.scrubs.giving.Load() || !r.scrubs.looking.CompareAndSwap(false, true) {
 		return err
 	}

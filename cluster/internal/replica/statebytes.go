@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,10 +39,11 @@ func (r *Replica) StateBytes(states []*meta.Declaration) (stored, buffered map[s
 
 // Shrink flushes the store and rewrites some states, which frees the space of their
 // removed, overwritten and expired values.
-func (r *Replica) Shrink(ctx context.Context, states []*meta.Declaration) error {
+func (r *Replica) Shrink(ctx context.Context, states []*meta.Declaration) (err error) {
+	defer func() { err = cmp.Or(r.Ctx.Err(), err) }() // the files of a replica that has ended may be gone
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(r.Ctx, cancel)() // a replica that ends waits for its store
+	defer context.AfterFunc(r.Ctx, cancel)()
 	store, release, err := r.machine.Store()
 	if err != nil {
 		return err
