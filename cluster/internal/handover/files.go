@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/keelstate/keelstate/cluster/internal/datadir"
 	"github.com/keelstate/keelstate/engine"
@@ -16,6 +17,17 @@ import (
 func Kept(dir string) bool {
 	_, err := os.Stat(dir)
 	return !errors.Is(err, os.ErrNotExist)
+}
+
+// Remains returns dir if Keep has made it, and what a crash has left of an attempt to.
+func Remains(dir string) (found []string) {
+	names, _ := datadir.DirNames(filepath.Dir(dir)) // the caller looks again
+	for _, name := range names {
+		if stem, _, _ := strings.Cut(name, "."); stem == filepath.Base(dir) {
+			found = append(found, filepath.Join(filepath.Dir(dir), name))
+		}
+	}
+	return found
 }
 
 // Keep makes dir, below the data directory, a durable checkpoint of a machine's store,

@@ -341,7 +341,8 @@ func (r *Replica) removeOldStores(live string) error {
 		return err
 	}
 	for _, n := range names {
-		if _, ok := storeNumber(n); ok && n != live {
+		stem, _, _ := strings.Cut(n, ".") // an engine builds a copy under a name with a suffix
+		if _, ok := storeNumber(stem); ok && n != live {
 			if err := r.node.opts.Remover.Remove(filepath.Join(r.dir, n)); err != nil {
 				return fmt.Errorf("removing old store %s: %w", n, err)
 			}

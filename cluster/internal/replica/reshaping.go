@@ -111,8 +111,8 @@ func (r *Replica) checkReshaping(v *meta.View) {
 		return
 	}
 	unused, _, err := r.frozenDirs(v, h)
-	if dir := r.node.splitDir(r.ID); h.M != 0 && handover.Kept(dir) {
-		unused = append(unused, dir)
+	if h.M != 0 {
+		unused = append(unused, handover.Remains(r.node.splitDir(r.ID))...)
 	}
 	for _, dir := range unused {
 		err = errors.Join(err, r.node.WithHandovers(r.Ctx, func() error { return r.node.opts.Remover.Remove(dir) }))
