@@ -88,7 +88,7 @@ func (n *Manager) KeptCopies(ctx context.Context, note func(dir string, found []
 func (n *Manager) keptCopy(ctx context.Context, kept string) (copies []recovery.Copy, err error) {
 	dir, private := filepath.Join(n.opts.DataDir, kept), filepath.Join(n.opts.DataDir, "survey")
 	err = n.WithHandovers(ctx, func() error {
-		if strings.HasSuffix(kept, ".tmp") || !handover.Kept(dir) {
+		if strings.Contains(kept, ".tmp") || !handover.Kept(dir) {
 			return nil
 		}
 		stores := handover.Stores{Driver: n.opts.Driver, Remove: os.RemoveAll,
