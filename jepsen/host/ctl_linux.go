@@ -57,7 +57,7 @@ type Shard struct {
 	ID int `json:"id"`
 	// Leader is empty if the node that was asked knows none.
 	Leader string `json:"leader"`
-	// Replicas are the ids of its replicas.
+	// Replicas are the nodes of its replicas.
 	Replicas []string `json:"replicas"`
 }
 

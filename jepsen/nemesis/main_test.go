@@ -114,7 +114,7 @@ func fakeCtl() int {
 	var answer []map[string]any
 	switch {
 	case slices.Contains(os.Args, "list"):
-		answer = append(answer, map[string]any{"id": 1, "leader": "n1", "replicas": []string{"r1", "r2", "r3"}})
+		answer = append(answer, map[string]any{"id": 1, "leader": "n1", "replicas": []string{"n1", "n2", "n3"}})
 	case slices.Contains(os.Args, "set") && os.Getenv("KEELJ_TEST_NO_SYSTEM") != "":
 		return 5
 	case slices.Contains(os.Args, "hash"):
