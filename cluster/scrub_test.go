@@ -27,6 +27,19 @@ func (k *kit) scrub(by int) []cluster.ReplicaScrub {
 	return out
 }
 
+// awaitRebuilt waits until a node's first replica is replaced, and compares all replicas.
+func (k *kit) awaitRebuilt(victim int) {
+	k.t.Helper()
+	k.Eventually("the replica is rebuilt", func() error {
+		if k.generation(victim) < 2 {
+			return errors.New("it is still the first one")
+		}
+		return k.votes(victim)
+	})
+	k.WaitReady()
+	k.checkHashes()
+}
+
 // flip changes one byte of a file in place, under everything that has it open.
 func flip(t *testing.T, path string, at int64) {
 	t.Helper()
@@ -168,14 +181,7 @@ func TestScrubFindsOneFlippedByteAndRebuilds(t *testing.T) {
 						t.Errorf("no offset is named: %s", r.Findings[0].Detail)
 					}
 				}
-				k.Eventually("the replica is rebuilt", func() error {
-					if k.generation(victim) < 2 {
-						return errors.New("it is still the first one")
-					}
-					return k.votes(victim)
-				})
-				k.WaitReady()
-				k.checkHashes()
+				k.awaitRebuilt(victim)
 				if got := k.sum("s"); got != 200 {
 					t.Errorf("sum %d, want 200", got)
 				}

@@ -28,14 +28,7 @@ func TestABadSectorHasTheReplicaRebuilt(t *testing.T) {
 				t.Fatalf("the scrub says %+v", r)
 			}
 		}
-		k.Eventually("the replica is rebuilt", func() error {
-			if k.generation(victim) < 2 {
-				return errors.New("it is still the first one")
-			}
-			return k.votes(victim)
-		})
-		k.WaitReady()
-		k.checkHashes()
+		k.awaitRebuilt(victim)
 	})
 }
 
