@@ -57,7 +57,7 @@ func (n *Node) serveAdmin() {
 				return nil, err
 			}
 			v, err := f(ctx, r, q)
-			return jsonReply(v, err)
+			return jsonReply(v, r.Suspect(err))
 		})
 	}
 	onShard(methodHash, func(ctx context.Context, r *replica.Replica, q replica.Request) (any, error) { return r.HashAt(ctx, q) })

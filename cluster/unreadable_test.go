@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/engine/state"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/testcluster"
@@ -55,4 +56,56 @@ func TestDamageOfTheOnlyReplicaIsFinal(t *testing.T) {
 	if !errors.Is(failed, base.ErrCorrupt) {
 		t.Fatalf("the reads say: %v", failed)
 	}
+}
+
+// rotten makes two shards, and flips a byte in a table of one of them on the first node. Nothing has read it yet.
+func rotten(t *testing.T, nodes int, shard base.GroupID) *members {
+	t.Helper()
+	m := &members{kit: newKit(t, testcluster.Options{Engine: "rocks", Nodes: nodes})}
+	for i := range 200 {
+		m.mustWrite(m.put(fmt.Sprint("k", i), strings.Repeat(fmt.Sprint(i), 300)))
+	}
+	m.reshape(splitOf(1))
+	m.WaitReady()
+	for _, half := range []base.GroupID{1, 2} {
+		m.Eventually("the halves share no table", func() error {
+			if _, settling := m.Node(0).ShardSize(half); settling {
+				return errors.New("it is settling")
+			}
+			_, _, err := m.Node(0).CompactShard(m.ctx(), half)
+			return err
+		})
+	}
+	m.Stop(0)
+	path, size := largest(t, m.Dir(0), fmt.Sprintf("groups/%d/1/store-*/*.sst", uint64(shard)))
+	flip(t, path, size/3)
+	m.Start(0)
+	m.WaitReady()
+	return m
+}
+
+func TestAMergeThatMeetsDamageHasTheReplicaRebuilt(t *testing.T) {
+	t.Parallel()
+	for _, shard := range []base.GroupID{1, 2} {
+		t.Run(shard.String(), func(t *testing.T) {
+			t.Parallel()
+			m := rotten(t, 3, shard)
+			m.reshape(mergeOf(1, 2))
+			m.WaitReady()
+			m.checkHashes()
+		})
+	}
+}
+
+func TestAMergeNamesDamageThatNoPeerCanRepair(t *testing.T) {
+	t.Parallel()
+	m := rotten(t, 1, 2)
+	m.awaitPhase(m.begin(mergeOf(1, 2)), meta.PhasePrepare, "its replica of S2 is damaged")
+}
+
+func TestACompactionThatMeetsDamageHasTheReplicaRebuilt(t *testing.T) {
+	t.Parallel()
+	m := rotten(t, 3, 1)
+	_, _, _ = m.Node(0).CompactShard(m.ctx(), 1) // it may fail
+	m.awaitRebuilt(0)
 }

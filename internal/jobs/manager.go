@@ -60,6 +60,8 @@ type Shard interface {
 	StateSizes(states []*meta.Declaration) map[uint32]uint64
 	// WriteOwn logs a request without a session and waits until it is applied.
 	WriteOwn(*raftfsm.Request) error
+	// Suspect has the replica scrubbed if an error points to damage, and returns the error.
+	Suspect(error) error
 }
 
 // Options configure a Manager. All are required.

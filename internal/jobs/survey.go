@@ -51,7 +51,7 @@ func (m *Manager) Serve(ctx context.Context, _ base.NodeID, raw []byte) ([]byte,
 		}
 		c, err := m.serveShard(ctx, shard, q)
 		if err != nil {
-			m.opts.Logger.Debug("looking at the jobs of a shard", "error", err)
+			m.opts.Logger.Debug("looking at the jobs of a shard", "error", shard.Suspect(err))
 			continue
 		}
 		out.Shards = append(out.Shards, c)

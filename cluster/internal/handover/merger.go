@@ -68,8 +68,8 @@ func NewMerger(stores Stores, left, right *raftfsm.Machine) *Merger {
 }
 
 // Run returns when the store was taken, or after removing it because ctx has ended or it
-// can no longer follow the shards.
-func (m *Merger) Run(ctx context.Context) {
+// can no longer follow the shards. The error says why it has ended, and is never nil.
+func (m *Merger) Run(ctx context.Context) error {
 	defer close(m.ended)
 	leftTail, rightTail := m.left.Follow(), m.right.Follow()
 	closeTails := func() {
@@ -101,6 +101,7 @@ func (m *Merger) Run(ctx context.Context) {
 	if m.merged != nil {
 		m.err = errors.Join(m.err, m.stores.Discard(m.merged.Store))
 	}
+	return m.err
 }
 
 func (m *Merger) catchUp() error {

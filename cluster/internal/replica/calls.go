@@ -82,7 +82,7 @@ func (r *Replica) HashAt(ctx context.Context, q Request) (*Hash, error) {
 		report, err = r.machine.HashAt(ctx, mark)
 	}
 	if err != nil {
-		return nil, r.Suspect(err)
+		return nil, err
 	}
 	content, ops := report.Sum()
 	return &Hash{Node: r.node.opts.NodeID, Index: report.Index, ClockMs: report.ClockMs, Content: content, Ops: ops}, nil

@@ -251,7 +251,7 @@ func (r *Replica) forgetDead() error {
 	known, err := view.SessionIDs()
 	view.Close()
 	if err != nil {
-		return err
+		return r.Suspect(err)
 	}
 	v, err := r.host.View()
 	if err != nil {

@@ -68,7 +68,7 @@ func (r *Replica) unite(ctx context.Context, operation uint64, spec meta.Rescale
 			cancel()
 			return building, nil
 		}
-		r.Spawn(func() { m.Run(running) })
+		r.Spawn(func() { r.runMerger(running, m, right) })
 	}
 	select {
 	case <-m.Built():
@@ -90,6 +90,14 @@ func (r *Replica) unite(ctx context.Context, operation uint64, spec meta.Rescale
 	return rescale.Reply{Working: !ready, Behind: !inTime.Load()}, err
 }
 
+// runMerger has both halves scrubbed if the merger meets damage. Its copies share their files, so every further
+// attempt would fail too.
+func (r *Replica) runMerger(ctx context.Context, m *merging, right *Replica) {
+	if err := m.Run(ctx); r.Ctx.Err() == nil && right.Ctx.Err() == nil {
+		_ = r.Suspect(right.Suspect(err))
+	}
+}
+
 // mayUnite requires that both local replicas have the ranges that the operation merges. A
 // copy made before an earlier split or merge could not follow it.
 func (r *Replica) mayUnite(operation uint64, right *Replica) error {
@@ -101,6 +109,10 @@ func (r *Replica) mayUnite(operation uint64, right *Replica) error {
 		return fmt.Errorf("operation %d is not running here: %w", operation, base.ErrNotReady)
 	}
 	for _, half := range []*Replica{r, right} {
+		if half.scrubs.giving.Load() {
+			return fmt.Errorf("its replica of %s is damaged, and is rebuilt once the others form a quorum; "+
+				"if they cannot, abort the merge: %w", half.ID, base.ErrNotReady)
+		}
 		if half.Damaged() || half.machine.Header().Epoch != v.Shard(half.ID).Epoch {
 			return fmt.Errorf("its replica of %s is catching up: %w", half.ID, base.ErrNotReady)
 		}

@@ -74,7 +74,7 @@ func (s *replicaSnapshot) Persist(sink raft.SnapshotSink) error {
 	}
 	if err != nil {
 		r.metrics.Snapshot("failed")
-		return errors.Join(fmt.Errorf("persisting snapshot of %s: %w", r.ID, err), sink.Cancel())
+		return errors.Join(fmt.Errorf("persisting snapshot of %s: %w", r.ID, r.Suspect(err)), sink.Cancel())
 	}
 	r.metrics.Snapshot("made")
 	return nil

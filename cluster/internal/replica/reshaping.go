@@ -220,7 +220,7 @@ func (r *Replica) settleRange(h *raftfsm.Header, held bool) error {
 	if _, short := r.host.DiskRoom(); !held && (!done || !short) {
 		freed, err := r.trim(h)
 		if err != nil && r.Ctx.Err() == nil {
-			r.Logger.Warn("compacting after a split; later compactions will free the space", "error", err)
+			r.Logger.Warn("compacting after a split; later compactions will free the space", "error", r.Suspect(err))
 		}
 		done = done && !freed
 	}

@@ -44,7 +44,7 @@ func (r *Replica) hashFiles() error {
 	if err == nil {
 		_, err = r.snaps.Describe(r.Ctx, dir)
 	}
-	return errors.Join(err, os.RemoveAll(dir))
+	return errors.Join(r.Suspect(err), os.RemoveAll(dir))
 }
 
 // keepForChild is the machine's OnSplit.
