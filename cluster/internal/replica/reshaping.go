@@ -38,10 +38,17 @@ type preparation struct {
 	running atomic.Bool
 	// doneFor is the last operation for which it has succeeded.
 	doneFor atomic.Uint64
+	// failed is the last failure, which may have come after its request had ended.
+	failed atomic.Pointer[failedPreparation]
+}
+
+type failedPreparation struct {
+	operation uint64
+	err       error
 }
 
 // prepare starts the work unless it is running, and waits for it until ctx ends. It reports
-// whether the work has succeeded once for the operation.
+// whether the work has succeeded once for the operation, and otherwise why it last failed.
 func (r *Replica) prepare(ctx context.Context, p *preparation, operation uint64, work func() error) (bool, error) {
 	if p.running.CompareAndSwap(false, true) {
 		done := make(chan error, 1)
@@ -49,6 +56,8 @@ func (r *Replica) prepare(ctx context.Context, p *preparation, operation uint64,
 			err := work()
 			if err == nil {
 				p.doneFor.Store(operation)
+			} else {
+				p.failed.Store(&failedPreparation{operation, err})
 			}
 			p.running.Store(false)
 			done <- err
@@ -59,7 +68,11 @@ func (r *Replica) prepare(ctx context.Context, p *preparation, operation uint64,
 		case <-ctx.Done():
 		}
 	}
-	return p.doneFor.Load() == operation, nil
+	ready := p.doneFor.Load() == operation
+	if f := p.failed.Load(); !ready && f != nil && f.operation == operation {
+		return false, f.err
+	}
+	return ready, nil
 }
 
 func (r *Replica) stores() handover.Stores {
