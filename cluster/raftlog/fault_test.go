@@ -299,11 +299,12 @@ func TestIdleGroupCannotPinSpace(t *testing.T) {
 	if got != want || moved.Load() == 0 || written < 10*l.Space().FileBytes/2 {
 		t.Fatalf("moved %d, wrote %d, holds\n%s\nwant\n%s", moved.Load(), written, got, want)
 	}
-	names, err := mem.List("log")
-	must(t, err)
-	if len(names)-1 != l.Space().Segments {
-		t.Fatalf("files %v, segments %d", names, l.Space().Segments)
-	}
+	// The compactor may still be at work, and it drops a segment before it removes the file.
+	waitFor(t, "one file for each segment, and the lock", func() bool {
+		names, err := mem.List("log")
+		must(t, err)
+		return len(names)-1 == l.Space().Segments
+	})
 	must(t, l.Close())
 	l = mustOpen(t, mem, opt)
 	defer func() { must(t, l.Close()) }()
