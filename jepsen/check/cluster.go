@@ -80,7 +80,8 @@ func Liveness(shards []Healed, limit time.Duration) Result {
 		for _, step := range []struct {
 			what string
 			at   time.Duration
-		}{{"has no leader", s.Led}, {"takes no write", s.Wrote}, {"answers no read", s.Read}, {"has replicas that differ", s.Replicas}} {
+		}{{"has no leader", s.Led}, {"takes no write", s.Wrote}, {"answers no read", s.Read},
+			{"has replicas that lag or differ", s.Replicas}} {
 			switch {
 			case step.at < 0:
 				j.fail(shardName(s.Shard), nil, "it still %s after it was healed", step.what)

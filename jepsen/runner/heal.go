@@ -98,7 +98,9 @@ func (e *episode) heal(ctx context.Context) *healing {
 	h.since = since
 	var wg sync.WaitGroup
 	wg.Go(func() { e.lookForLeaders(ctx, h) })
-	wg.Go(func() { e.lookForHashes(ctx, h) })
+	wg.Go(func() {
+		h.lookForHashes(ctx, e.shards, func(id uint64) ([]check.ReplicaHash, error) { return hashes(ctx, e.fleet, id) })
+	})
 	wg.Go(func() { e.probe(ctx, h) })
 	wg.Wait()
 	return h
@@ -130,26 +132,40 @@ func (e *episode) lookForLeaders(ctx context.Context, h *healing) {
 	})
 }
 
-// lookForHashes compares the replicas until all of every shard agree.
-func (e *episode) lookForHashes(ctx context.Context, h *healing) {
-	until(ctx, 500*time.Millisecond, func() bool {
-		for _, s := range e.shards {
-			seen, err := hashes(ctx, e.fleet, s.id)
-			if err != nil {
-				h.complain("hashes", err)
-			}
-			h.mu.Lock()
-			h.hashes = append(h.hashes, seen...)
-			h.mu.Unlock()
-			switch check.Hashes([]uint64{s.id}, s.replicas, seen).Verdict {
-			case check.Pass:
-				h.note(s.id, agreed)
-			case check.Fail:
-				return true // no later look makes that good
-			}
+// hashesAtOnce bounds the keelctl processes that ask for hashes.
+const hashesAtOnce = 8
+
+// lookForHashes compares the replicas until all of every shard agree. It asks the shards in
+// parallel, so that the time of one does not include the wait for another.
+func (h *healing) lookForHashes(ctx context.Context, shards []shard, ask func(id uint64) ([]check.ReplicaHash, error)) {
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	slots := make(chan struct{}, hashesAtOnce)
+	look := func(s shard) bool {
+		slots <- struct{}{}
+		seen, err := ask(s.id)
+		<-slots
+		if err != nil {
+			h.complain("hashes", err)
 		}
-		return h.complete(agreed)
-	})
+		h.mu.Lock()
+		h.hashes = append(h.hashes, seen...)
+		h.mu.Unlock()
+		switch check.Hashes([]uint64{s.id}, s.replicas, seen).Verdict {
+		case check.Pass:
+			h.note(s.id, agreed)
+		case check.Fail:
+			stop() // no later look makes that good
+		default:
+			return false
+		}
+		return true
+	}
+	var wg sync.WaitGroup
+	for _, s := range shards {
+		wg.Go(func() { until(ctx, 500*time.Millisecond, func() bool { return look(s) }) })
+	}
+	wg.Wait()
 }
 
 // hashLimit is how long replicas may take to reach one index and hash their
