@@ -254,7 +254,7 @@ endurance: dist chaos-tools ## the packaged release under everything for 90 minu
 	@rm -rf .bench/release && mkdir -p .bench/release
 	@tar -C .bench/release --strip-components=1 -xzf dist/keelstate-*-linux-*.tar.gz
 	@.bench/release/$(jepsen_run) --everything --check-growth --keep-data --node-env GOMAXPROCS=6 \
-	  --rate 20 --keys 16 --batch 6 --clients 2 --workers 3 --log-size 6MiB --node-flag=--checkpoint-interval=40s \
+	  --rate 10 --keys 16 --batch 6 --clients 2 --workers 3 --log-size 6MiB --node-flag=--checkpoint-interval=40s \
 	  --episode 2m --duration $(call duration_or,90m) $(ARGS)
 
 # Each planted bug is built with an overlay and hunted with the simulation, then

@@ -89,7 +89,8 @@ func (e *episode) startJobs(ctx context.Context) {
 	}
 	start := func(ctx context.Context, j *runningJob) error {
 		return j.Start(ctx, job.Env{Endpoints: e.fleet.Endpoints(), Prefix: fmt.Sprintf("e%d-%s", e.Number, j.Name),
-			Seed: e.Seed, Dir: filepath.Join(e.Dir, report.NodesDir), Ctl: e.fleet.Ctl, Handover: &j.handover})
+			Seed: e.Seed, Rate: e.Rate, Dir: filepath.Join(e.Dir, report.NodesDir), Ctl: e.fleet.Ctl,
+			Handover: &j.handover})
 	}
 	for _, first := range []bool{true, false} { // Flink needs the processors to start
 		others := func(j *runningJob) bool { return (j.Name == flink) != first }

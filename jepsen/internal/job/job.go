@@ -16,6 +16,8 @@ type Env struct {
 	// Prefix is for names that no other episode may use.
 	Prefix string
 	Seed   uint64
+	// Rate is positive, and bounds a job's events or records per second. The Flink job has a pace of its own.
+	Rate float64
 	// Dir exists, and is the same in every episode of a run. Files directly in it are kept as logs. Its folders are
 	// removed when the run has passed.
 	Dir string

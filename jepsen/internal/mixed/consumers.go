@@ -103,7 +103,7 @@ func (c *consumers) produce(r *rand.Rand) error {
 			}
 			c.freezes.Add(1)
 		}
-		pause(c.ctx, sourcePeriod)
+		pause(c.ctx, c.sourcePeriod())
 	}
 }
 

@@ -56,6 +56,16 @@ func (c *crew) step(ctx context.Context, do func() error) error {
 	}
 }
 
+// period is how long so many events take at the job's rate.
+func (c *crew) period(events int) time.Duration {
+	return time.Duration(float64(events) / c.env.Rate * float64(time.Second))
+}
+
+// sourcePeriod is how often each partition of a source gets a record.
+func (c *crew) sourcePeriod() time.Duration {
+	return max(100*time.Millisecond, c.period(len(partitions)))
+}
+
 func (c *crew) spawn(who string, run func() error) {
 	c.running.Go(func() {
 		if err := run(); err != nil {

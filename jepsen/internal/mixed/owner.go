@@ -82,7 +82,7 @@ func (w *jobWorker) run() error {
 		case err != nil && !w.rolledBackSince(settled):
 			return err
 		case slices.Min(w.next[:]) >= w.head():
-			pause(w.ctx, 2*sourcePeriod)
+			pause(w.ctx, 2*w.sourcePeriod())
 		}
 	}
 	return nil

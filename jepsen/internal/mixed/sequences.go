@@ -78,11 +78,12 @@ func (w *sequencer) run() error {
 			if err := w.idle.take(w.ctx); err != nil {
 				return err
 			}
+			began := time.Now()
 			err := w.event(f)
 			if w.idle.give(); err != nil {
 				return fmt.Errorf("%s, event %d: %w", f.name, f.done.Load()+1, err)
 			}
-			pause(w.working, 60*time.Millisecond)
+			pause(w.working, max(60*time.Millisecond, w.period(w.workers)-time.Since(began)))
 		}
 	}
 	return nil

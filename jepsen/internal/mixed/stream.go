@@ -12,9 +12,6 @@ import (
 	"github.com/keelstate/keelstate/jepsen/internal/job"
 )
 
-// sourcePeriod is how often each partition of the source gets a record.
-const sourcePeriod = 100 * time.Millisecond
-
 // stream is a job with ownership of key groups. Workers that are replaced all the time append each
 // record of a source to the list of its key and set a timer, whose handlers append to that list
 // too. Readers copy the lists from their feed. A ledger checks each list and each copy.
@@ -103,7 +100,7 @@ func (s *stream) start() error {
 }
 
 // head is the first offset that the partitions do not have yet.
-func (s *stream) head() uint64 { return uint64(time.Since(s.began) / sourcePeriod) }
+func (s *stream) head() uint64 { return uint64(time.Since(s.began) / s.sourcePeriod()) }
 
 // rolledBackSince says whether a rollback was under way at any time since rollbacksDone had a value.
 func (s *stream) rolledBackSince(done int64) bool { return s.rollbacksBegun.Load() != done }
