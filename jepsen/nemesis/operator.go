@@ -223,28 +223,38 @@ func (o *operator) loseZone() error {
 	return o.serves()
 }
 
-// serves writes and reads keys in all shards. Its session needs the system group too.
+// serves waits for a whole probe. A rollback beside the change rightly refuses one, so another follows.
 func (o *operator) serves() error {
 	ctx, cancel := context.WithTimeout(o.ctx, serveLimit)
 	defer cancel()
+	err := o.probe(ctx)
+	for errors.Is(err, keel.ErrIncarnation) && ctx.Err() == nil {
+		err = o.probe(ctx)
+	}
+	if err != nil {
+		return fmt.Errorf("a group with a majority does not serve within %s after %q: %w", serveLimit, o.did, err)
+	}
+	return nil
+}
+
+// probe writes and reads keys in all shards. Its session needs the system group too.
+func (o *operator) probe(ctx context.Context) error {
 	client, err := keel.Open(ctx, o.cluster, keel.WithLogger(slog.New(slog.DiscardHandler)))
 	if err != nil {
 		return err
 	}
 	defer func() { _ = client.Close(o.ctx) }() // or its lease ends the session
 	probe, err := keel.DeclareValue(ctx, client.Keyspace("jepsen-proof", keel.String.Type()), "proof", keel.Int64)
-	if err == nil {
-		writes, reads := client.Batch(), client.ReadBatch()
-		for i := range int64(256) {
-			writes.Add(probe.SetOp(fmt.Sprint(i), i))
-			probe.Queue(reads, fmt.Sprint(i))
-		}
-		if _, err = writes.Commit(ctx); err == nil {
-			err = reads.Do(ctx)
-		}
-	}
 	if err != nil {
-		return fmt.Errorf("a group with a majority does not serve within %s after %q: %w", serveLimit, o.did, err)
+		return err
 	}
-	return nil
+	writes, reads := client.Batch(), client.ReadBatch()
+	for i := range int64(256) {
+		writes.Add(probe.SetOp(fmt.Sprint(i), i))
+		probe.Queue(reads, fmt.Sprint(i))
+	}
+	if _, err := writes.Commit(ctx); err != nil {
+		return err
+	}
+	return reads.Do(ctx)
 }
