@@ -71,7 +71,8 @@ func (r *runner) javaTest(ctx context.Context, stage string, runs ...[]string) t
 		return built
 	}
 	// A failed test must not keep the later modules from running theirs.
-	command := slices.Concat([]string{"env", "KEELSTATE_BINARIES=" + binaries}, maven("-Dmaven.test.failure.ignore"))
+	command := slices.Concat([]string{"env", "KEELSTATE_BINARIES=" + binaries}, r.scratchEnv(stage),
+		maven("-Dmaven.test.failure.ignore"))
 	for _, args := range runs {
 		built.add(r.surefire(ctx, stage, slices.Concat(command, args)...))
 	}

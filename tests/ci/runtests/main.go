@@ -247,9 +247,7 @@ func (r *runner) goTest(ctx context.Context, stage string, pkgs []string, args .
 	if r.opts.long {
 		cmd.Env = append(cmd.Env, "KEELSTATE_LONG=1")
 	}
-	if r.scratch != "" && slices.Contains(inMemory, stage) {
-		cmd.Env = append(cmd.Env, "TMPDIR="+r.scratch)
-	}
+	cmd.Env = append(cmd.Env, r.scratchEnv(stage)...)
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	stdout, err := cmd.StdoutPipe()

@@ -2,12 +2,21 @@ package main
 
 import (
 	"os"
+	"slices"
 	"syscall"
 )
 
 // inMemory are the stages whose temporary files go to a tmpfs in a plain run. Their tests
 // sync thousands of small files, and none of them can tell whether a sync reached a disk.
-var inMemory = []string{"unit", "meta", "race"}
+var inMemory = []string{"unit", "meta", "race", "java", "java-slow"}
+
+// scratchEnv returns the variables that put a stage's temporary files in memory, if they belong there.
+func (r *runner) scratchEnv(stage string) []string {
+	if r.scratch == "" || !slices.Contains(inMemory, stage) {
+		return nil
+	}
+	return []string{"TMPDIR=" + r.scratch}
+}
 
 // makeDirectories makes one directory for the programs that tests build (procs.Build) and
 // one in memory. A run works without either. What a failed test left in memory is kept.

@@ -38,7 +38,10 @@ public final class LocalCluster implements AutoCloseable {
         this.tls = tls;
         this.objectStore = objectStore;
         try {
-            dir = Files.createTempDirectory("keelstate-java");
+            // The JVM ignores TMPDIR, with which the test runner puts the nodes' files in memory.
+            String parent = System.getenv().getOrDefault("TMPDIR", "");
+            dir = Files.createTempDirectory(
+                    Path.of(parent.isEmpty() ? System.getProperty("java.io.tmpdir") : parent), "keelstate-java");
         } catch (IOException e) {
             throw new UncheckedIOException(e);
         }
