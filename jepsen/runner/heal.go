@@ -99,7 +99,9 @@ func (e *episode) heal(ctx context.Context) *healing {
 	var wg sync.WaitGroup
 	wg.Go(func() { e.lookForLeaders(ctx, h) })
 	wg.Go(func() {
-		h.lookForHashes(ctx, e.shards, func(id uint64) ([]check.ReplicaHash, error) { return hashes(ctx, e.fleet, id) })
+		h.lookForHashes(ctx, e.shards, func(id uint64, limit time.Duration) ([]check.ReplicaHash, error) {
+			return hashes(ctx, e.fleet, id, limit)
+		})
 	})
 	wg.Go(func() { e.probe(ctx, h) })
 	wg.Wait()
@@ -137,14 +139,20 @@ const hashesAtOnce = 8
 
 // lookForHashes compares the replicas until all of every shard agree. It asks the shards in
 // parallel, so that the time of one does not include the wait for another.
-func (h *healing) lookForHashes(ctx context.Context, shards []shard, ask func(id uint64) ([]check.ReplicaHash, error)) {
+func (h *healing) lookForHashes(ctx context.Context, shards []shard,
+	ask func(id uint64, limit time.Duration) ([]check.ReplicaHash, error),
+) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	slots := make(chan struct{}, hashesAtOnce)
-	look := func(s shard) bool {
+	look := func(s shard, limit *time.Duration) bool {
 		slots <- struct{}{}
-		seen, err := ask(s.id)
+		asked := time.Now()
+		seen, err := ask(s.id, *limit)
 		<-slots
+		if time.Since(asked) >= *limit {
+			*limit *= 2
+		}
 		if err != nil {
 			h.complain("hashes", err)
 		}
@@ -163,19 +171,20 @@ func (h *healing) lookForHashes(ctx context.Context, shards []shard, ask func(id
 	}
 	var wg sync.WaitGroup
 	for _, s := range shards {
-		wg.Go(func() { until(ctx, 500*time.Millisecond, func() bool { return look(s) }) })
+		limit := hashLimit
+		wg.Go(func() { until(ctx, 500*time.Millisecond, func() bool { return look(s, &limit) }) })
 	}
 	wg.Wait()
 }
 
-// hashLimit is how long replicas may take to reach one index and hash their
-// content.
+// hashLimit bounds the first request for hashes, since a replica that installs a snapshot may never see its
+// mark. It doubles after each timeout, because every request starts the work anew.
 const hashLimit = 10 * time.Second
 
 // hashes asks for the hashes of a shard's replicas that answer: of the content,
 // and of what sessions have done.
-func hashes(ctx context.Context, f *host.Fleet, id uint64) (all []check.ReplicaHash, err error) {
-	answered, err := f.Hashes(ctx, int(id), hashLimit)
+func hashes(ctx context.Context, f *host.Fleet, id uint64, limit time.Duration) (all []check.ReplicaHash, err error) {
+	answered, err := f.Hashes(ctx, int(id), limit)
 	for _, h := range answered {
 		all = append(all, check.ReplicaHash{Shard: uint64(h.Shard), Node: h.Node, Applied: h.Index, Hash: h.Content + "/" + h.Ops})
 	}
