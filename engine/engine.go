@@ -83,6 +83,8 @@ type ScanOptions struct {
 	// Once says that the entries are not needed again soon, so they should displace nothing
 	// from a cache.
 	Once bool
+	// Whole says that the caller reads a long range to its end, so files should be read in large pieces.
+	Whole bool
 }
 
 // Iterator walks a scan. Use: for it.Next() { ... }; err := it.Err(); it.Close().

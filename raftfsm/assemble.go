@@ -285,7 +285,7 @@ func (a *assembly) clip() error {
 
 // copyState copies the keys [lo, hi) of a family.
 func (a *assembly) copyState(src *source, id engine.FamilyID, lo, hi []byte) error {
-	it := src.store.Scan(id, lo, hi, engine.ScanOptions{Once: true})
+	it := src.store.Scan(id, lo, hi, engine.ScanOptions{Once: true, Whole: true})
 	defer it.Close()
 	for it.Next() {
 		a.batch.Put(id, it.Key(), it.Value())

@@ -99,6 +99,7 @@ func drawScan(t *rapid.T) (lo, hi []byte, o engine.ScanOptions) {
 		Reverse:  rapid.Bool().Draw(t, "reverse"),
 		KeysOnly: rapid.Bool().Draw(t, "keys only"),
 		Once:     rapid.Bool().Draw(t, "once"),
+		Whole:    rapid.Bool().Draw(t, "whole"),
 		Limit:    rapid.SampledFrom([]int{0, 0, 1, 2, 5}).Draw(t, "limit"),
 	}
 }

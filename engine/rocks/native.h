@@ -117,6 +117,7 @@ enum {
   KS_SCAN_KEYS_ONLY = 2,
   KS_SCAN_HAS_HI = 4,
   KS_SCAN_ONCE = 8,
+  KS_SCAN_WHOLE = 16,
 };
 
 // What a scan call filled: count entries in used bytes, each as key length u32,

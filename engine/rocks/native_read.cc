@@ -17,7 +17,7 @@ using rocksdb::Status;
 struct ks_iter : Counted {
   std::string lo, hi;
   Slice lower, upper;
-  bool reverse = false, keys_only = false, once = false;
+  bool reverse = false, keys_only = false, once = false, whole = false;
   // The current entry was handed out. The step from it is put off, because it may be long.
   bool taken = false;
   uint64_t skipped = 0;  // rows before the current entry
@@ -117,10 +117,15 @@ ks_status Fill(ks_iter* it, char* buf, size_t cap, size_t max_entries, ks_block*
   return OK();
 }
 
+// RocksDB's automatic readahead only advises the kernel, and still makes one call for each block.
+// A scan has a buffer of this size for each level, and for each file of level 0.
+constexpr size_t kReadaheadBytes = 128 << 10;
+
 void Position(const Family& f, rocksdb_snapshot_t* v, bool has_hi, ks_iter* it) {
   ReadOptions ro;
   At(&ro, v);
   ro.fill_cache = !it->once;
+  if (it->whole && !it->reverse) ro.readahead_size = kReadaheadBytes;
   it->lower = it->lo;
   it->upper = it->hi;
   if (!it->lo.empty()) ro.iterate_lower_bound = &it->lower;
@@ -213,6 +218,7 @@ ks_status ks_scan(ks_family* ref, rocksdb_snapshot_t* v, const char* lo, size_t 
     it->reverse = (flags & KS_SCAN_REVERSE) != 0;
     it->keys_only = (flags & KS_SCAN_KEYS_ONLY) != 0;
     it->once = (flags & KS_SCAN_ONCE) != 0;
+    it->whole = (flags & KS_SCAN_WHOLE) != 0;
     Position(*ref, v, has_hi, it.get());
     int done = 0;
     ks_status st = Fill(it.get(), buf, cap, max_entries, block, &done);

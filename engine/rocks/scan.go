@@ -69,6 +69,9 @@ func (s *Store) scan(fs families, id engine.FamilyID, at *C.rocksdb_snapshot_t, 
 	if o.Once {
 		flags |= C.KS_SCAN_ONCE
 	}
+	if o.Whole {
+		flags |= C.KS_SCAN_WHOLE
+	}
 	if hi != nil {
 		flags |= C.KS_SCAN_HAS_HI
 	}

@@ -36,7 +36,7 @@ func CopyContent(from engine.Store, driver engine.Driver, dir string) (err error
 }
 
 func copyEntries(from engine.Reader, to engine.Store, id engine.FamilyID) error {
-	it := from.Scan(id, nil, nil, engine.ScanOptions{Once: true})
+	it := from.Scan(id, nil, nil, engine.ScanOptions{Once: true, Whole: true})
 	defer it.Close()
 	var batch engine.Batch
 	for it.Next() {
