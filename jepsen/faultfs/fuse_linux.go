@@ -358,8 +358,9 @@ func (f *raw) Fallocate(_ <-chan struct{}, in *fuse.FallocateIn) fuse.Status {
 	})
 }
 
-// Flush implements fuse.RawFileSystem: closing a file syncs nothing.
-func (f *raw) Flush(<-chan struct{}, *fuse.FlushIn) fuse.Status { return fuse.OK }
+// Flush implements fuse.RawFileSystem: closing a file syncs nothing. The kernel takes
+// ENOSYS for success, and saves the call from then on.
+func (f *raw) Flush(<-chan struct{}, *fuse.FlushIn) fuse.Status { return fuse.ENOSYS }
 
 // Fsync implements fuse.RawFileSystem.
 func (f *raw) Fsync(_ <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
