@@ -4,6 +4,7 @@
 // directory open for every column family. Here an SST file may lose its descriptor between
 // reads, and a directory has one only while it is synced.
 
+#include <algorithm>
 #include <list>
 #include <shared_mutex>
 
@@ -63,6 +64,10 @@ class PooledFile : public rocksdb::FSRandomAccessFile {
     return f(file_.get());
   }
 
+  IOStatus Open() {
+    return With([&](FSRandomAccessFile*) { return fs_->GetFileSize(path_, IOOptions(), &size_, nullptr); });
+  }
+
   // Closes the descriptor unless it is in use, or was used since the last call.
   bool TryClose() const {
     if (used_.exchange(false, std::memory_order_relaxed) || !mu_.try_lock()) return false;
@@ -72,7 +77,12 @@ class PooledFile : public rocksdb::FSRandomAccessFile {
   }
 
   IOStatus Read(uint64_t offset, size_t n, const IOOptions& o, rocksdb::Slice* result, char* scratch, IODebugContext* dbg) const override {
-    return With([&](FSRandomAccessFile* f) { return f->Read(offset, n, o, result, scratch, dbg); });
+    IOStatus s = With([&](FSRandomAccessFile* f) { return f->Read(offset, n, o, result, scratch, dbg); });
+    // RocksDB's readahead does not check for a short read: it uses the stale rest of its buffer, or asserts.
+    if (s.ok() && offset + result->size() < std::min<uint64_t>(offset + n, size_)) {
+      return IOStatus::Corruption("the file was truncated while it was open", path_);
+    }
+    return s;
   }
 
   IOStatus MultiRead(rocksdb::FSReadRequest* requests, size_t n, const IOOptions& o, IODebugContext* dbg) override {
@@ -93,6 +103,7 @@ class PooledFile : public rocksdb::FSRandomAccessFile {
   rocksdb::FileSystem* const fs_;
   const std::string path_;
   const rocksdb::FileOptions options_;
+  uint64_t size_ = 0;  // at Open
   AccessPattern hint_ = kNormal;
   mutable std::shared_mutex mu_;
   mutable std::unique_ptr<rocksdb::FSRandomAccessFile> file_;
@@ -140,7 +151,7 @@ class FewDescriptors : public rocksdb::FileSystemWrapper {
   IOStatus NewRandomAccessFile(const std::string& path, const rocksdb::FileOptions& o, std::unique_ptr<rocksdb::FSRandomAccessFile>* file,
                                IODebugContext*) override {
     auto pooled = std::make_unique<PooledFile>(target(), path, o);
-    IOStatus s = pooled->With([](rocksdb::FSRandomAccessFile*) { return IOStatus::OK(); });
+    IOStatus s = pooled->Open();
     if (s.ok()) *file = std::move(pooled);
     return s;
   }

@@ -62,32 +62,35 @@ func TestAHashReadsManyBlocksWithOneCall(t *testing.T) {
 	}
 }
 
-func TestAHashThatReadsAheadReportsDamage(t *testing.T) {
-	const place = 1<<20 + 100
-	for name, damage := range map[string]func(*os.File) error{
+func TestReadaheadReportsADamagedTable(t *testing.T) {
+	const place = 3<<19 + 100
+	damages := map[string]func(*os.File) error{
 		"cut": func(f *os.File) error { return f.Truncate(place) },
 		"overwritten": func(f *os.File) error {
 			_, err := f.WriteAt([]byte("damage"), place)
 			return err
 		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			s := flushedStore(t)
-			tables, err := filepath.Glob(filepath.Join(s.dir, "*.sst"))
-			must(t, err)
-			for _, table := range tables {
-				f, err := os.OpenFile(table, os.O_WRONLY, 0)
+	}
+	for reader, read := range map[string]func(*Store) error{"hash": hashFamily, "compaction": (*Store).Compact} {
+		for name, damage := range damages {
+			t.Run(reader+"/"+name, func(t *testing.T) {
+				s := flushedStore(t)
+				tables, err := filepath.Glob(filepath.Join(s.dir, "*.sst"))
 				must(t, err)
-				info, err := f.Stat()
-				must(t, err)
-				if info.Size() > place {
-					must(t, damage(f))
+				for _, table := range tables {
+					f, err := os.OpenFile(table, os.O_WRONLY, 0)
+					must(t, err)
+					info, err := f.Stat()
+					must(t, err)
+					if info.Size() > place {
+						must(t, damage(f))
+					}
+					must(t, f.Close())
 				}
-				must(t, f.Close())
-			}
-			if err := hashFamily(s); !errors.Is(err, base.ErrCorrupt) {
-				t.Errorf("got %v, want corruption", err)
-			}
-		})
+				if err := read(s); !errors.Is(err, base.ErrCorrupt) {
+					t.Errorf("got %v, want corruption", err)
+				}
+			})
+		}
 	}
 }
