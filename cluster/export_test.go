@@ -207,6 +207,14 @@ func (n *Node) CutShardLog(ctx context.Context, g base.GroupID) error {
 	return r.Backup().CutLogOnce(ctx)
 }
 
+// SnapshotUnflushed takes a snapshot of this node's replica as the check for lost ones does: without a flush.
+func (n *Node) SnapshotUnflushed(g base.GroupID) error {
+	n.mu.Lock()
+	r := n.mu.replicas[g]
+	n.mu.Unlock()
+	return r.Raft.Snapshot().Error()
+}
+
 // CompactSystem takes a snapshot of this node's copy of the metadata and cuts the
 // log to its end.
 func (n *Node) CompactSystem() error {

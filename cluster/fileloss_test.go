@@ -204,8 +204,8 @@ func TestALogDeletedJustBeforeAStopIsWrittenAgain(t *testing.T) {
 }
 
 func TestStateThatOnlyTheProcessHasIsSaved(t *testing.T) {
-	for name, lose := range map[string]func(*kit){
-		"the directory": func(k *kit) {
+	for name, lose := range map[string]func(k *kit, engine string){
+		"the directory": func(k *kit, _ string) {
 			// A check between the rename and the removal would take it for moved, unless the lock is gone for good.
 			link, lock := filepath.Join(k.Dir(0), "link"), filepath.Join(k.Dir(0), "LOCK")
 			if err := errors.Join(os.Symlink("absent/LOCK", link), os.Rename(link, lock)); err != nil {
@@ -213,14 +213,21 @@ func TestStateThatOnlyTheProcessHasIsSaved(t *testing.T) {
 			}
 			k.takeAway(0, ".")
 		},
-		"stores and snapshot": func(k *kit) { k.takeAway(0, "groups") },
-		"the log's content":   func(k *kit) { k.loseFiles(0, "raftlog/*.rlog!") },
+		"stores and snapshot": func(k *kit, engine string) {
+			k.takeAway(0, "groups")
+			if engine == mem.Name { // leave it no place for the snapshot that would repair the loss
+				if err := os.WriteFile(filepath.Join(k.Dir(0), "groups"), nil, 0o600); err != nil {
+					k.t.Fatal(err)
+				}
+			}
+		},
+		"the log's content": func(k *kit, _ string) { k.loseFiles(0, "raftlog/*.rlog!") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			eachEngine(t, func(t *testing.T, e string) {
 				k := guardedKit(t, e, 1, oftenChecked)
-				lose(k)
+				lose(k, e)
 				eventually(t, "the node fails", func() bool { return k.Fatal(0) != nil })
 				k.seq++
 				if res := k.submit(0, k.request(k.seq, k.put("later", "3"))); res.Err == nil {
@@ -238,6 +245,29 @@ func TestStateThatOnlyTheProcessHasIsSaved(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The memory engine needs no file to write a snapshot, and one may come before the check of the stores.
+func TestASnapshotFromMemoryRepairsTheLossOfStoreAndSnapshot(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		k := guardedKit(t, "mem", 1, oftenChecked)
+		k.takeAway(0, "groups")
+		if err := k.Node(0).SnapshotUnflushed(1); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, "the store is written again", func() bool {
+			stores, _ := filepath.Glob(filepath.Join(k.Dir(0), "groups/1/*/store-*"))
+			return len(stores) > 0
+		})
+		k.mustWrite(k.put("later", "3"))
+		if k.Stop(0); k.Fatal(0) != nil {
+			t.Fatal(k.Fatal(0))
+		}
+		k.Start(0)
+		if k.wantBothKeys(); k.value("later") != "3" {
+			t.Error("the write after the repair is lost")
+		}
+	})
 }
 
 func TestADirectoryThatIsMovedStopsItsNodeAndLosesNothing(t *testing.T) {
