@@ -236,7 +236,8 @@ func TestFreeWithoutTag(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		code, err := exec.Command("go", "tool", "objdump", "-s", "^main.calls$", bin).Output()
+		// This is GNU's objdump, which comes with g++. "go tool objdump" would have to be compiled first.
+		code, err := exec.Command("objdump", "--disassemble=main.calls", bin).Output()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -246,7 +247,8 @@ func TestFreeWithoutTag(t *testing.T) {
 				names++
 			}
 		}
-		if on := tags != ""; !bytes.Contains(code, []byte("TEXT main.calls")) || called != on || on && names != len(failpoint.Points()) || !on && names != 0 {
+		on, found := tags != "", bytes.Contains(code, []byte("<main.calls>:"))
+		if !found || called != on || on && names != len(failpoint.Points()) || !on && names != 0 {
 			t.Errorf("tags %q: %d names in the binary, called: %v\n%s", tags, names, called, code)
 		}
 	}
