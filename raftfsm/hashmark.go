@@ -110,7 +110,7 @@ func (m *Machine) WaitMark(ctx context.Context, id uint64) error {
 		added := m.mu.marked
 		m.mu.Unlock()
 		if err := m.failed(); err != nil {
-			return fmt.Errorf("waiting for mark %d: %w: %w", id, base.ErrDamaged, err)
+			return fmt.Errorf("waiting for mark %d: %w", id, notServing(err))
 		}
 		select {
 		case <-ctx.Done():

@@ -378,7 +378,7 @@ func (m *Machine) dropFamilies() error {
 // Close stops the machine, and closes its store when the last view is closed.
 // It must not run beside ApplyBatch or Swap.
 func (m *Machine) Close() error {
-	m.stopQuietly(fmt.Errorf("state machine: %w", base.ErrClosed))
+	m.stopQuietly(errClosed)
 	m.dropMarks()
 	m.mu.Lock()
 	ref := m.mu.ref

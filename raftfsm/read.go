@@ -90,7 +90,7 @@ func (m *Machine) acquire() (*storeRef, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.mu.ref == nil {
-		return nil, fmt.Errorf("state machine: %w", base.ErrClosed)
+		return nil, notServing(errClosed)
 	}
 	m.mu.ref.refs++
 	return m.mu.ref, nil
@@ -197,11 +197,14 @@ type ReadView struct {
 	observed *state.Unexpired // see Observe
 }
 
+var errClosed = fmt.Errorf("state machine: %w", base.ErrClosed)
+
 // notServing is what a reader gets from a machine that stopped for the reason
-// given.
+// given. It is always retryable: a merge, move or rebuild closes a replica while
+// requests are on their way to it, and the shard's keys are served elsewhere.
 func notServing(err error) error {
 	if errors.Is(err, base.ErrClosed) {
-		return err
+		return fmt.Errorf("%w: %w", base.ErrNotReady, err)
 	}
 	return fmt.Errorf("%w: %w", base.ErrDamaged, err)
 }

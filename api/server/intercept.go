@@ -149,6 +149,11 @@ func (s *Server) guard(method string, f func() error) (err error) {
 // detail encodes an error with the address of the leader that it hints at.
 func (s *Server) detail(ctx context.Context, err error) *keelstatepb.ErrorDetail {
 	d := apierr.ToDetail(err)
+	// A part of this node that has closed, such as a connection to a peer, says nothing about the request or its
+	// outcome. Clients give up at this reason, and take it to mean that they are closed themselves.
+	if base.Reason(d.GetReason()) == base.ErrClosed.Reason {
+		d = apierr.ToDetail(fmt.Errorf("%w: %s", base.ErrUnavailable, err.Error()))
+	}
 	if d.GetLeaderHint() != "" {
 		d.LeaderAddress = s.hints.lookup(ctx, s.backend, base.NodeID(d.LeaderHint))
 	}
