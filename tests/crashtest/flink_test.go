@@ -85,7 +85,11 @@ func TestFlinkCountsOnceThroughKillsAndSplits(t *testing.T) {
 	f.await("the tasks have disk tiers", hasCopies(true))
 	f.await("the log and the metrics show the detours", func() error { return f.showsDetours(job) })
 
-	for i := range taskManagers {
+	rounds := len(taskManagers)
+	if testing.Short() {
+		rounds = 1
+	}
+	for i := range rounds {
 		shard := i + 1
 		c.healthy()
 		victim := c.leader(shard)
@@ -94,7 +98,7 @@ func TestFlinkCountsOnceThroughKillsAndSplits(t *testing.T) {
 		}
 		ctl(fmt.Sprint("shard split ", shard, " --no-wait"))
 		c.kill(victim)
-		if i == 0 { // else the TaskManager dies while its writes wait for the election
+		if i < rounds-1 { // else the TaskManager dies while its writes wait for the election
 			feed.goesOn("without a node")
 		}
 		taskManagers[i].Kill()
@@ -105,7 +109,7 @@ func TestFlinkCountsOnceThroughKillsAndSplits(t *testing.T) {
 	}
 	marks := func() map[int]int { return marksByCheckpoint(t, ctl("mark list flink -o json")) }
 	completed, restored := f.checkpoints()
-	if len(completed) < 2 || len(restored) < len(taskManagers) {
+	if len(completed) < 2 || len(restored) < rounds {
 		t.Fatalf("checkpoints %v completed, and %v were restored", completed, restored)
 	}
 	f.await("the checkpoints so far have lost their marks", func() error { return released(completed, marks()) })

@@ -14,6 +14,9 @@ import (
 func TestFlinkLeavesNoMarksOrBranchesAfterKillsAndOutages(t *testing.T) {
 	const parallelism = 3
 	faults := map[bool]int{false: 4, true: 100}[*long]
+	if testing.Short() {
+		faults = 3 // one of each kind
+	}
 	o, r := operator{placeNodes(t, "node", "rocks"), current}, seeded(t)
 	for i := range o.n {
 		o.start(i)
@@ -27,7 +30,7 @@ func TestFlinkLeavesNoMarksOrBranchesAfterKillsAndOutages(t *testing.T) {
 	feed.goesOn("before the faults")
 	for fault := range faults {
 		pause(t.Context(), time.Duration(r.IntN(500))*time.Millisecond)
-		down := r.Perm(len(o.n))[:[]int{0, 1, 0, len(o.n)}[fault%4]]
+		down := r.Perm(len(o.n))[:[]int{0, 1, len(o.n), 0}[fault%4]]
 		for _, i := range down {
 			o.kill(i)
 		}

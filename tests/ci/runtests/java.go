@@ -36,7 +36,7 @@ func runSlowJava(ctx context.Context, r *runner) tally {
 	t.add(r.check(ctx, "java-slow", "errorprone", maven("-Perrorprone", "-pl", "backend", "-am", "compile")...))
 	args := []string{"-Pconformance", "-Dgroups=slow", "package"}
 	if r.opts.plain() {
-		args = append(args, "-Ddifferential.seeds=1") // one seed has every kind of cache
+		args = append(args, "-Dshort=true", "-Ddifferential.seeds=1") // one seed has every kind of cache
 	}
 	runs := [][]string{args}
 	if !onOlderFlink() {

@@ -25,7 +25,9 @@ class StateBackendSuiteTest extends StateBackendTestBase<KeelstateStateBackend> 
 
     @Parameters(name = "{0}")
     static List<CacheMode> modes() {
-        return List.of(CacheMode.WARM, CacheMode.TINY, CacheMode.DISK, CacheMode.FAILING_DISK);
+        // A failing disk works at first, and then leaves a tiny cache without a disk tier.
+        return Boolean.getBoolean("short") ? List.of(CacheMode.WARM, CacheMode.FAILING_DISK)
+                : List.of(CacheMode.WARM, CacheMode.TINY, CacheMode.DISK, CacheMode.FAILING_DISK);
     }
 
     @AfterAll

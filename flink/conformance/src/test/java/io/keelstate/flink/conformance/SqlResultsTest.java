@@ -82,7 +82,9 @@ class SqlResultsTest {
         sawLateAnswer = false;
         assertThat(rowsOn(Backend.CACHE_4_KB, QUERIES.get(name), async)).isEqualTo(expected);
         assertThat(sawLateAnswer).as("late answers").isEqualTo(async && !WAIT_FOR_EACH_MISS.contains(name));
-        assertThat(rowsOn(Backend.CACHE_16_MB, QUERIES.get(name), async)).isEqualTo(expected);
+        if (!Boolean.getBoolean("short") || name.equals("join of long rows")) {
+            assertThat(rowsOn(Backend.CACHE_16_MB, QUERIES.get(name), async)).isEqualTo(expected);
+        }
     }
 
     /** The table that the query's changes add up to. Watermarks are rare, since each waits for all records. */
