@@ -247,5 +247,11 @@ func (c *Client) Topology(ctx context.Context) (*keelstatepb.Topology, error) {
 	if err := c.Ready(ctx); err != nil {
 		return nil, err
 	}
+	// Callers go without a feature if the version is too low, so it must not come from a node that lags.
+	if t, seen := c.topo.Load(), c.revision.Load(); t.raw.GetClusterVersion() < 5 && t.revision < seen {
+		if err := c.learnRevision(ctx, seen); err != nil {
+			return nil, err
+		}
+	}
 	return c.topo.Load().raw, nil
 }

@@ -49,10 +49,8 @@ func (j *Job) spans(ctx context.Context) (owner.Spans, error) {
 	if err != nil {
 		return nil, err
 	}
-	if c.topo.Load().raw.GetClusterVersion() < 5 { // some nodes may not know the query
-		if t, err := c.Topology(ctx); err != nil || t.GetClusterVersion() < 5 {
-			return nil, harmless(err)
-		}
+	if t, err := c.Topology(ctx); err != nil || t.GetClusterVersion() < 5 { // some nodes may not know the query
+		return nil, harmless(err)
 	}
 	spans, incarnation := owner.Spans{}, uint64(0)
 	for cursor := []byte(nil); !rest.Empty(); {

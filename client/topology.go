@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -114,6 +115,18 @@ func (c *Client) learn(raw *keelstatepb.Topology) error {
 		close(c.ready)
 	}
 	return nil
+}
+
+// learnRevision fetches a topology of at least that revision.
+func (c *Client) learnRevision(ctx context.Context, revision uint64) error {
+	return c.Call(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+		request := &keelstatepb.GetTopologyRequest{MinRevision: revision}
+		t, err := keelstatepb.NewClusterClient(conn).GetTopology(ctx, request)
+		if err != nil {
+			return err
+		}
+		return c.learn(t)
+	})
 }
 
 // follow keeps the topology fresh until the client is closed: it watches one

@@ -91,7 +91,7 @@ func (v *adminService) Status(ctx context.Context, _ *keelstatepb.StatusRequest)
 	out := &keelstatepb.StatusResponse{Healthy: len(st.Problems) == 0 && len(st.Unreachable) == 0, Problems: st.Problems,
 		Warnings: st.Warnings, LostQuorum: st.LostQuorum}
 	if st.Topology != nil {
-		out.ClusterId, out.Topology = string(st.Topology.Cluster), v.s.versioned(ctx, topology(st.Topology))
+		out.ClusterId, out.Topology = string(st.Topology.Cluster), topology(st.Topology)
 	}
 	for i := range st.Nodes {
 		out.Nodes = append(out.Nodes, nodeStatus(&st.Nodes[i]))

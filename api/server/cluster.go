@@ -26,7 +26,7 @@ func (v *clusterService) GetTopology(ctx context.Context, r *keelstatepb.GetTopo
 	if err != nil {
 		return nil, err
 	}
-	return v.s.versioned(ctx, topology(t)), nil
+	return topology(t), nil
 }
 
 // WatchTopology implements the Cluster service.
@@ -39,7 +39,7 @@ func (v *clusterService) WatchTopology(r *keelstatepb.GetTopologyRequest, stream
 		}
 	}
 	err := v.s.backend.WatchTopology(ctx, func(t *cluster.Topology) error {
-		return stream.Send(v.s.versioned(ctx, topology(t)))
+		return stream.Send(topology(t))
 	})
 	if err != nil && stream.Context().Err() == nil && ctx.Err() != nil {
 		return context.Cause(ctx) // the drain ended it, not the client
@@ -47,19 +47,10 @@ func (v *clusterService) WatchTopology(r *keelstatepb.GetTopologyRequest, stream
 	return err
 }
 
-// versioned adds the cluster version, if the backend has metadata.
-func (s *Server) versioned(ctx context.Context, t *keelstatepb.Topology) *keelstatepb.Topology {
-	if b, ok := s.backend.(forwarder); ok {
-		if view, err := b.RoutingView(ctx, false); err == nil {
-			t.ClusterVersion = uint32(view.Version())
-		}
-	}
-	return t
-}
-
 func topology(t *cluster.Topology) *keelstatepb.Topology {
 	out := &keelstatepb.Topology{ClusterId: string(t.Cluster), Revision: uint64(t.Revision), Incarnation: uint64(t.Incarnation),
-		KeyGroups: uint32(t.KeyGroups), Engine: t.Engine, AnsweredBy: string(t.AnsweredBy), SystemLeaderHint: string(t.SystemLeaderHint)}
+		KeyGroups: uint32(t.KeyGroups), Engine: t.Engine, AnsweredBy: string(t.AnsweredBy), SystemLeaderHint: string(t.SystemLeaderHint),
+		ClusterVersion: uint32(t.Version)}
 	for i := range t.Nodes {
 		out.Nodes = append(out.Nodes, nodeInfo(&t.Nodes[i]))
 	}
