@@ -49,8 +49,8 @@ func (v *clusterService) WatchTopology(r *keelstatepb.GetTopologyRequest, stream
 
 func topology(t *cluster.Topology) *keelstatepb.Topology {
 	out := &keelstatepb.Topology{ClusterId: string(t.Cluster), Revision: uint64(t.Revision), Incarnation: uint64(t.Incarnation),
-		KeyGroups: uint32(t.KeyGroups), Engine: t.Engine, AnsweredBy: string(t.AnsweredBy), SystemLeaderHint: string(t.SystemLeaderHint),
-		ClusterVersion: uint32(t.Version)}
+		KeyGroups: uint32(t.KeyGroups), Engine: t.Engine, AnsweredBy: string(t.AnsweredBy),
+		SystemLeaderHint: string(t.SystemLeaderHint), ClusterVersion: uint32(t.Version)}
 	for i := range t.Nodes {
 		out.Nodes = append(out.Nodes, nodeInfo(&t.Nodes[i]))
 	}
