@@ -148,8 +148,7 @@ func (n *Node) topologyOf(v *meta.View) (*Topology, error) {
 	}
 	alive := n.alive()
 	t := &Topology{Cluster: c.ID, Revision: v.Revision(), Incarnation: c.Incarnation, KeyGroups: c.KeyGroups,
-		Engine: c.Engine, AnsweredBy: n.opts.NodeID, SystemLeaderHint: n.leaderHint(base.SystemGroup),
-		Version: v.Version()}
+		Engine: c.Engine, AnsweredBy: n.opts.NodeID, SystemLeaderHint: n.leaderHint(base.SystemGroup)}
 	for _, rec := range v.Nodes() {
 		t.Nodes = append(t.Nodes, NodeInfo{ID: rec.ID, RaftAddr: rec.RaftAddr, GRPCAddr: rec.GRPCAddr, HTTPAddr: rec.HTTPAddr,
 			Zone: rec.Zone, State: string(rec.State), Alive: alive[rec.ID]})

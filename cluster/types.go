@@ -48,8 +48,6 @@ type Topology struct {
 	Shards           []ShardInfo
 	AnsweredBy       base.NodeID
 	SystemLeaderHint base.NodeID
-	// Version is the cluster version at Revision.
-	Version int
 }
 
 // FoundSpec is what `cluster init` asks for; zero numbers mean the defaults.

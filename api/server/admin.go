@@ -91,7 +91,10 @@ func (v *adminService) Status(ctx context.Context, _ *keelstatepb.StatusRequest)
 	out := &keelstatepb.StatusResponse{Healthy: len(st.Problems) == 0 && len(st.Unreachable) == 0, Problems: st.Problems,
 		Warnings: st.Warnings, LostQuorum: st.LostQuorum}
 	if st.Topology != nil {
-		out.ClusterId, out.Topology = string(st.Topology.Cluster), topology(st.Topology)
+		out.ClusterId = string(st.Topology.Cluster)
+		if out.Topology, err = v.s.versioned(ctx, topology(st.Topology)); err != nil {
+			return nil, err
+		}
 	}
 	for i := range st.Nodes {
 		out.Nodes = append(out.Nodes, nodeStatus(&st.Nodes[i]))

@@ -26,7 +26,7 @@ func (v *clusterService) GetTopology(ctx context.Context, r *keelstatepb.GetTopo
 	if err != nil {
 		return nil, err
 	}
-	return topology(t), nil
+	return v.s.versioned(ctx, topology(t))
 }
 
 // WatchTopology implements the Cluster service.
@@ -39,7 +39,11 @@ func (v *clusterService) WatchTopology(r *keelstatepb.GetTopologyRequest, stream
 		}
 	}
 	err := v.s.backend.WatchTopology(ctx, func(t *cluster.Topology) error {
-		return stream.Send(topology(t))
+		out, err := v.s.versioned(ctx, topology(t))
+		if err != nil {
+			return err
+		}
+		return stream.Send(out)
 	})
 	if err != nil && stream.Context().Err() == nil && ctx.Err() != nil {
 		return context.Cause(ctx) // the drain ended it, not the client
@@ -47,10 +51,22 @@ func (v *clusterService) WatchTopology(r *keelstatepb.GetTopologyRequest, stream
 	return err
 }
 
+// versioned adds the cluster version, if the backend has metadata. It fails if the node has just been removed,
+// because clients take a topology without a version for that of an old cluster.
+func (s *Server) versioned(ctx context.Context, t *keelstatepb.Topology) (*keelstatepb.Topology, error) {
+	if b, ok := s.backend.(forwarder); ok {
+		view, err := b.RoutingView(ctx, false)
+		if err != nil {
+			return nil, err
+		}
+		t.ClusterVersion = uint32(view.Version())
+	}
+	return t, nil
+}
+
 func topology(t *cluster.Topology) *keelstatepb.Topology {
 	out := &keelstatepb.Topology{ClusterId: string(t.Cluster), Revision: uint64(t.Revision), Incarnation: uint64(t.Incarnation),
-		KeyGroups: uint32(t.KeyGroups), Engine: t.Engine, AnsweredBy: string(t.AnsweredBy),
-		SystemLeaderHint: string(t.SystemLeaderHint), ClusterVersion: uint32(t.Version)}
+		KeyGroups: uint32(t.KeyGroups), Engine: t.Engine, AnsweredBy: string(t.AnsweredBy), SystemLeaderHint: string(t.SystemLeaderHint)}
 	for i := range t.Nodes {
 		out.Nodes = append(out.Nodes, nodeInfo(&t.Nodes[i]))
 	}
