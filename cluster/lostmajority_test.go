@@ -142,7 +142,14 @@ func TestOneSurvivorOfThreeBecomesTheClusterAgain(t *testing.T) {
 			m.emptyDisk(i)
 			m.reshape(nodeChange(meta.OperationAdd, i))
 		}
-		m.reshape(cluster.RescaleRequest{Kind: meta.OperationRebalance})
+		rebalance := m.begin(cluster.RescaleRequest{Kind: meta.OperationRebalance})
+		for lacking := len(after.Shards); lacking > 0; lacking-- { // each move has its own time limit
+			eventually(t, "a further shard has three replicas", func() bool {
+				whole := func(s cluster.ShardInfo) bool { return len(s.Replicas) == 3 }
+				return len(slices.DeleteFunc(m.topology().Shards, whole)) < lacking
+			})
+		}
+		m.awaitPhase(rebalance, meta.PhaseDone, "")
 		m.awaitStatus("")
 		m.lose(0)
 		m.wantAll(1)

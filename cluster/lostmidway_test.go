@@ -2,13 +2,13 @@ package cluster_test
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -58,7 +58,13 @@ type midway struct {
 
 func newMidway(t *testing.T, o testcluster.Options) *midway {
 	at := &atomic.Pointer[func(string)]{}
-	o.Configure = func(_ int, o *cluster.Options) { o.Logger = slog.New(phaseWatcher{o.Logger.Handler(), at}) }
+	configure := o.Configure
+	o.Configure = func(i int, o *cluster.Options) {
+		o.Logger = slog.New(phaseWatcher{o.Logger.Handler(), at})
+		if configure != nil {
+			configure(i, o)
+		}
+	}
 	m := &midway{&members{newKit(t, o), 0}, at}
 	m.putAll(1)
 	m.awaitStatus("")
@@ -66,7 +72,8 @@ func newMidway(t *testing.T, o testcluster.Options) *midway {
 	return m
 }
 
-// interrupt starts an operation and calls cut when it reaches a phase.
+// interrupt starts an operation and calls cut when it reaches a phase. Without the system group, the step of that
+// phase is tried only once, so a test that waits for it needs calm leaders.
 func (m *midway) interrupt(req cluster.RescaleRequest, phase string, cut func()) (operation uint64) {
 	m.t.Helper()
 	var once sync.Once
@@ -185,7 +192,7 @@ func TestRecoveryInTheMiddleOfAnOperation(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			eachEngine(t, func(t *testing.T, engine string) {
-				m := newMidway(t, testcluster.Options{Engine: engine, Shards: 2})
+				m := newMidway(t, testcluster.Options{Engine: engine, Shards: 2, Configure: calm})
 				interrupt(m)
 				m.recoverOnN1()
 			})
@@ -196,7 +203,7 @@ func TestRecoveryInTheMiddleOfAnOperation(t *testing.T) {
 // The shard has a majority and serves, but the system group has lost its own in the middle of the split.
 func TestHealthyShardInTheMiddleOfASplitLosesNoWrite(t *testing.T) {
 	t.Parallel()
-	m := newMidway(t, testcluster.Options{Nodes: 5})
+	m := newMidway(t, testcluster.Options{Nodes: 5, Configure: calm})
 	top := m.topology()
 	var holders, others []int
 	for i := range 5 {
@@ -218,6 +225,7 @@ func TestHealthyShardInTheMiddleOfASplitLosesNoWrite(t *testing.T) {
 		}
 	}
 	var acked atomic.Uint64
+	var refusals [2]atomic.Pointer[base.Error]
 	var stop atomic.Bool
 	var wg sync.WaitGroup
 	pace := time.NewTicker(time.Millisecond)
@@ -225,10 +233,11 @@ func TestHealthyShardInTheMiddleOfASplitLosesNoWrite(t *testing.T) {
 	wg.Go(func() {
 		for n := uint64(2); !stop.Load(); n++ {
 			done := make(chan raftfsm.Result, 1)
-			put := m.put(key, string(binary.AppendUvarint(nil, n)))
+			put := m.put(key, strconv.FormatUint(n, 10))
 			m.Node(holders[n%2]).Submit(t.Context(), cluster.Route{Group: 1, Epoch: 2}, &raftfsm.Request{Mutations: []raftfsm.Mutation{{Mutation: put}}},
 				func(r raftfsm.Result) { done <- r })
-			if res := <-done; res.Err == nil {
+			res := <-done
+			if refusals[n%2].Store(res.Err); res.Err == nil {
 				acked.Store(n)
 			}
 			<-pace.C
@@ -236,7 +245,12 @@ func TestHealthyShardInTheMiddleOfASplitLosesNoWrite(t *testing.T) {
 	})
 	defer wg.Wait()
 	defer stop.Store(true)
-	eventually(t, "the lower half takes writes", func() bool { return acked.Load() > 0 })
+	m.Eventually("the lower half takes writes", func() error {
+		if acked.Load() == 0 {
+			return fmt.Errorf("its replicas answer %w and %w", refusals[0].Load(), refusals[1].Load())
+		}
+		return nil
+	})
 	m.wantSources(m.recoverFrom(req), "replica! replica replica")
 	if got := m.valueOf(key); got < acked.Load() {
 		t.Fatalf("%d was acknowledged, and the value is %d", acked.Load(), got)

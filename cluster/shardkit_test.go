@@ -2,9 +2,9 @@ package cluster_test
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -78,7 +78,7 @@ func (m *members) putKey(key string, n uint64) (version uint64) {
 	m.t.Helper()
 	m.atLeaderOf(key, func(ctx context.Context, leader *cluster.Node, route cluster.Route) error {
 		done := make(chan raftfsm.Result, 1)
-		put := m.put(key, string(binary.AppendUvarint(nil, n)))
+		put := m.put(key, strconv.FormatUint(n, 10))
 		leader.Submit(ctx, route, &raftfsm.Request{Mutations: []raftfsm.Mutation{{Mutation: put}}}, func(r raftfsm.Result) { done <- r })
 		res := <-done
 		version = res.First
@@ -95,7 +95,7 @@ func (m *members) valueOf(key string) (n uint64) {
 		if err != nil {
 			return err
 		}
-		n, _ = binary.Uvarint(reply.Answers[0].Value)
+		n, _ = strconv.ParseUint(string(reply.Answers[0].Value), 10, 64) // 0 if it is absent
 		return reply.Errs[0]
 	})
 	return n
