@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime/pprof"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -42,7 +43,9 @@ func newRescaling(t *testing.T, o cluster.Options) *rescaling {
 		for !r.stopping.Load() {
 			if err := r.round(); err != nil {
 				if t.Context().Err() == nil {
-					t.Errorf("after %d batches: %v", r.acked.Load(), err)
+					// A write that has timed out is still open, so the stacks show where it waits.
+					_ = pprof.Lookup("goroutine").WriteTo(t.Output(), 1)
+					t.Errorf("after %d batches to %v: %v", r.acked.Load(), r.Endpoints(), err)
 				}
 				return
 			}
