@@ -77,7 +77,8 @@ and report.html. After a failure the nodes' data stays too.`,
 	f.StringVar(&o.Memory, "memory", "256MiB", "memory budget of each node")
 	f.StringVar(&o.LogSize, "log-size", "2MiB", "size at which the nodes cut their logs; small, so that snapshots are sent")
 	f.StringVar(&net, "net", string(host.NetAuto), "auto, namespaces or loopback")
-	f.StringVar(&disk, "disk", "auto", "auto, plain, fault, ext4 or tmpfs")
+	f.StringVar(&disk, "disk", "auto",
+		"auto, plain (a directory), or as root fault (FUSE, with all disk faults), ext4 (a loop device) or tmpfs")
 	f.BoolVar(&o.Everything, "everything", false,
 		"also the faults and workloads that otherwise run only when named; implies --checkpoints")
 	f.BoolVar(&o.EachFault, "each-fault", false, "an episode injects each fault once and alone, in place of --episode")

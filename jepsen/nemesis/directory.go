@@ -33,10 +33,12 @@ const (
 )
 
 func directoryFaults(e *Env) []*fault {
+	lacks := e.needs(victimNodes)
 	return []*fault{
-		{name: "old-copy", kind: KindOldCopy, alone: true, inject: e.onHealthyVictim(e.oldCopy)},
-		{name: "clone", kind: KindClone, alone: true, inject: e.onHealthyVictim(e.clone)},
-		{name: "truncated-log", kind: KindTruncatedLog, alone: true, inject: e.onHealthyVictim(e.truncatedLog)},
+		{name: "old-copy", kind: KindOldCopy, alone: true, inject: e.onHealthyVictim(e.oldCopy), lacks: lacks},
+		{name: "clone", kind: KindClone, alone: true, inject: e.onHealthyVictim(e.clone), lacks: lacks},
+		{name: "truncated-log", kind: KindTruncatedLog, alone: true, inject: e.onHealthyVictim(e.truncatedLog),
+			lacks: lacks},
 	}
 }
 

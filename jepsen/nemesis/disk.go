@@ -3,6 +3,7 @@
 package nemesis
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,9 +29,10 @@ func diskFaults(e *Env) []*fault {
 				return nil
 			}
 		}
-		return fmt.Errorf("the disks are %s, not %v", kind, kinds)
+		return fmt.Errorf("the disks are %s, not %v; as root, use --disk %s", kind, kinds, kinds[0])
 	}
 	faulty := on(host.DiskFault)
+	faultyVictim := cmp.Or(faulty, e.needs(victimNodes))
 	slowLacks := faulty
 	if slowLacks != nil && kind == host.DiskPlain {
 		if slowLacks = e.groupLacks(host.CapBlkio); slowLacks == nil {
@@ -47,12 +49,12 @@ func diskFaults(e *Env) []*fault {
 		{name: "fsync-error", kind: KindFsyncError, inject: e.fsyncError(always(e.one)), lacks: faulty},
 		{name: "fsync-error-leader", kind: KindFsyncError, inject: e.fsyncError(e.leader), lacks: faulty},
 		{name: "fsync-error-all", kind: KindFsyncError, halts: true, inject: e.fsyncError(always(e.all)), lacks: faulty},
-		{name: "read-error", kind: KindReadError, inject: e.readError, lacks: faulty},
+		{name: "read-error", kind: KindReadError, inject: e.readError, lacks: faultyVictim},
 		{name: "power-loss-one", kind: KindPowerLoss, inject: e.powerLoss(always(e.one)), lacks: faulty},
 		{name: "power-loss-minority", kind: KindPowerLoss, inject: e.powerLoss(always(e.some)), lacks: faulty},
 		{name: "power-loss-all", kind: KindPowerLoss, halts: true, inject: e.powerLoss(always(e.all)), lacks: faulty},
-		{name: "lying-fsync", kind: KindLyingFsync, alone: true, inject: e.lyingFsync, lacks: faulty},
-		{name: "bit-flip", kind: KindBitFlip, inject: e.bitFlip},
+		{name: "lying-fsync", kind: KindLyingFsync, alone: true, inject: e.lyingFsync, lacks: faultyVictim},
+		{name: "bit-flip", kind: KindBitFlip, inject: e.bitFlip, lacks: e.needs(victimNodes)},
 	}
 }
 

@@ -190,6 +190,17 @@ func (e *Env) some(rnd *rand.Rand) []*host.Node {
 // all draws every node, in random order.
 func (e *Env) all(rnd *rand.Rand) []*host.Node { return shuffled(rnd, e.Fleet.Nodes) }
 
+// victimNodes is the least number of nodes that has a victim.
+const victimNodes = 3
+
+// needs is why a fault for so many nodes cannot be injected, nil if it can.
+func (e *Env) needs(nodes int) error {
+	if len(e.Fleet.Nodes) < nodes {
+		return fmt.Errorf("it needs at least %d nodes (--nodes)", nodes)
+	}
+	return nil
+}
+
 // victim draws a node whose disk may be damaged.
 func (e *Env) victim(rnd *rand.Rand) ([]*host.Node, error) {
 	if len(e.victims) == 0 {
@@ -379,9 +390,13 @@ func Lacks(e *Env, name string) error {
 
 // Catalogue lists the faults that can be injected into a fleet on this machine,
 // and why the others cannot (NE5).
-func Catalogue(e *Env) (faults []Fault, missing []string) {
+func Catalogue(e *Env) (faults []Fault, missing []string) { return CatalogueOf(e, nil) }
+
+// CatalogueOf is Catalogue for the faults whose name or kind is listed; with an empty list, for all.
+func CatalogueOf(e *Env, wanted []string) (faults []Fault, missing []string) {
 	for _, f := range allFaults(e) {
-		if !e.Rescaling && NeedsRescaling(f.name) {
+		listed := len(wanted) == 0 || slices.Contains(wanted, f.name) || slices.Contains(wanted, string(f.kind))
+		if !listed || !e.Rescaling && NeedsRescaling(f.name) {
 			continue
 		}
 		if f.lacks != nil {

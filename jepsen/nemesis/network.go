@@ -3,6 +3,7 @@
 package nemesis
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -61,33 +62,27 @@ type shape func(ctx context.Context, rnd *rand.Rand, c *cuts, nodes []string) (t
 func networkFaults(e *Env) []*fault {
 	var lacks, slowLacks, bandLacks error
 	if e.Fleet.Net == nil {
-		lacks = errors.New("the nodes are on loopback")
+		lacks = errors.New("the nodes are on loopback; as root, use --net namespaces")
 		slowLacks, bandLacks = lacks, lacks
 	} else {
 		slowLacks, bandLacks = e.Fleet.Caps.Lacks(host.CapTun), e.Fleet.Caps.Lacks(host.CapTC)
 	}
-	ringLacks := lacks
-	if ringLacks == nil && len(e.Fleet.Nodes) < 5 {
-		ringLacks = errors.New("it needs 5 nodes")
+	partition := func(name string, kind Kind, nodes int, s shape) *fault {
+		return &fault{name: name, kind: kind, inject: e.partition(s), lacks: cmp.Or(lacks, e.needs(nodes))}
 	}
-	partition := func(name string, kind Kind, s shape) *fault {
-		return &fault{name: name, kind: kind, inject: e.partition(s), lacks: lacks}
-	}
-	ring := partition("partition-ring", KindPartition, ringShape)
-	ring.lacks = ringLacks
 	return []*fault{
-		partition("partition-one", KindPartition, isolateShape),
-		partition("partition-leader", KindPartition, e.leaderShape(false)),
-		partition("partition-leader-with-client", KindPartition, e.leaderShape(true)),
-		partition("partition-halves", KindPartition, halvesShape),
-		partition("partition-bridge", KindPartition, bridgeShape),
-		partition("partition-all", KindPartition, scatterShape),
-		ring,
-		partition("one-way-in", KindOneWay, oneWayShape(false)),
-		partition("one-way-out", KindOneWay, oneWayShape(true)),
-		partition("partition-client", KindPartition, clientShape),
-		{name: "flap", kind: KindFlap, inject: e.flap, lacks: lacks},
-		{name: "swizzle", kind: KindFlap, inject: e.swizzle, lacks: lacks},
+		partition("partition-one", KindPartition, 2, isolateShape),
+		partition("partition-leader", KindPartition, 2, e.leaderShape(false)),
+		partition("partition-leader-with-client", KindPartition, 2, e.leaderShape(true)),
+		partition("partition-halves", KindPartition, 2, halvesShape),
+		partition("partition-bridge", KindPartition, 3, bridgeShape),
+		partition("partition-all", KindPartition, 2, scatterShape),
+		partition("partition-ring", KindPartition, 5, ringShape),
+		partition("one-way-in", KindOneWay, 2, oneWayShape(false)),
+		partition("one-way-out", KindOneWay, 2, oneWayShape(true)),
+		partition("partition-client", KindPartition, 1, clientShape),
+		{name: "flap", kind: KindFlap, inject: e.flap, lacks: cmp.Or(lacks, e.needs(2))},
+		{name: "swizzle", kind: KindFlap, inject: e.swizzle, lacks: cmp.Or(lacks, e.needs(2))},
 		{name: "loss", kind: KindLoss, lacks: lacks, inject: e.everywhere(func(rnd *rand.Rand, f *host.NetFault) string {
 			f.Drop = []float64{0.01, 0.05, 0.2, 0.5}[rnd.IntN(4)]
 			return fmt.Sprintf("loss of %g %%", 100*f.Drop)

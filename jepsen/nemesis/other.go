@@ -27,7 +27,7 @@ func otherFaults(e *Env) []*fault {
 		{name: "cpu-leader", kind: KindCPU, inject: e.starve(e.leader), lacks: e.groupLacks(host.CapCPU)},
 		{name: "cpu-all", kind: KindCPU, halts: true, inject: e.starve(always(e.all)), lacks: e.groupLacks(host.CapCPU)},
 		{name: "out-of-memory", kind: KindMemory, inject: e.outOfMemory, lacks: e.groupLacks(host.CapMemory)},
-		{name: "transfer", kind: KindTransfer, inject: e.transfer},
+		{name: "transfer", kind: KindTransfer, inject: e.transfer, lacks: e.needs(2)},
 		{name: "clock-step", kind: KindClock, inject: e.clockStep, lacks: clockLacks},
 		{name: "clock-drift", kind: KindClock, inject: e.clockDrift, lacks: clockLacks},
 	}

@@ -84,10 +84,7 @@ func NeedsRescaling(name string) bool {
 
 func rescaleFaults(e *Env) (all []*fault) {
 	for _, c := range changes() {
-		f := &fault{name: c.name, kind: c.kind, alone: c.alone, inject: e.operate(c)}
-		if len(e.Fleet.Nodes) < c.nodes {
-			f.lacks = fmt.Errorf("it needs at least %d nodes (--nodes)", c.nodes)
-		}
+		f := &fault{name: c.name, kind: c.kind, alone: c.alone, inject: e.operate(c), lacks: e.needs(c.nodes)}
 		all = append(all, f)
 	}
 	return all

@@ -323,8 +323,11 @@ func LoadRun(dir string) (*Run, error) {
 		return nil, err
 	}
 	r, err := Decode(b)
-	if err == nil && !r.Done && r.Text == "" { // the harness was killed
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", f.Name(), err)
+	}
+	if !r.Done && r.Text == "" { // the harness was killed
 		r.Judge()
 	}
-	return r, err
+	return r, nil
 }

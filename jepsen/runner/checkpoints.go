@@ -214,6 +214,10 @@ func (w *storeWatch) result(ops []history.Op) check.Result {
 	longest := time.Duration(w.longest).Round(time.Millisecond)
 	res := check.Result{Name: "without the store", Verdict: check.Pass,
 		Text: fmt.Sprintf("while only the object store was at fault a write was acknowledged every %s at the latest; a checkpoint was read whole %d times beside the faults", longest, w.whole)}
+	if w.longest == 0 {
+		res.Text = fmt.Sprintf("the object store was never at fault alone, so writes were not timed; "+
+			"a checkpoint was read whole %d times beside the faults", w.whole)
+	}
 	if w.unsound != "" {
 		res.Verdict, res.Text = check.Fail, w.unsound
 	}

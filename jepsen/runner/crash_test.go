@@ -204,6 +204,10 @@ func TestCrashUnknownFault(t *testing.T) {
 		{"to have", `"nonsense"; the kinds are bandwidth, `, func(o *Options) { o.Faults = []string{"kill", "nonsense"} }},
 		{"to leave out", `"nonsense"; the kinds are bandwidth, `, func(o *Options) { o.Without = []string{"nonsense"} }},
 		{"not here", "partition cannot be injected here: the nodes are on loopback", func(o *Options) { o.Net, o.Faults = host.NetLoopback, []string{"partition"} }},
+		{"too few nodes", "truncated-log cannot be injected here: it needs at least 3 nodes", func(o *Options) {
+			o.Nodes, o.Faults = 2, []string{"kill", "truncated-log"}
+		}},
+		{"engine", `there is no engine "rock"`, func(o *Options) { o.Engine = "rock" }},
 		{"left out not here", "no fault is left", func(o *Options) {
 			o.Net, o.Without, o.Faults = host.NetLoopback, []string{"partition", "kill"}, []string{"kill"}
 		}},

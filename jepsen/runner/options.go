@@ -220,6 +220,9 @@ func (o *Options) validate() error {
 	if !slices.Contains([]host.DiskKind{host.DiskPlain, host.DiskFault, host.DiskExt4, host.DiskTmpfs}, o.Disk) {
 		bad = append(bad, usage("there is no kind of disk %q; there are auto, plain, fault, ext4 and tmpfs", o.Disk))
 	}
+	if !slices.Contains([]string{"", "rocks", "mem"}, o.Engine) {
+		bad = append(bad, usage("there is no engine %q; there are rocks and mem", o.Engine))
+	}
 	return errors.Join(bad...)
 }
 

@@ -94,12 +94,15 @@ func Run(ctx context.Context, o Options) (rep *report.Run, err error) {
 
 // emptyDir makes a directory that has nothing in it.
 func emptyDir(dir string) error {
+	if info, err := os.Stat(dir); err == nil && !info.IsDir() {
+		return usage("%s is a file; name a new or empty directory with --out", dir)
+	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
 	entries, err := os.ReadDir(dir)
 	if err == nil && len(entries) > 0 {
-		err = usage("the directory %s is not empty", dir)
+		err = usage("the directory %s is not empty; remove it, or name another with --out", dir)
 	}
 	return err
 }
@@ -176,12 +179,6 @@ func (r *run) chooseFaults() error {
 	} else {
 		r.report.Subnet = r.fleet.Net.Subnet()
 	}
-	if len(missing) > 0 {
-		r.note("NOT INJECTED HERE: %d faults of %d", len(missing), len(missing)+len(all))
-		for _, m := range missing {
-			r.note("  %s", m)
-		}
-	}
 	if err := nemesis.CheckNames(r.env, slices.Concat(r.Faults, r.Without)); err != nil {
 		return usage("%v", err)
 	}
@@ -190,6 +187,7 @@ func (r *run) chooseFaults() error {
 			return usage("%s cannot be injected here: %v", w, err)
 		}
 	}
+	r.noteImpossibleFaults()
 	if err := rescaler.LacksSSTDump(); err != nil && r.rescales() {
 		r.lacks("the check of SST files", err)
 	}
@@ -336,6 +334,7 @@ func (r *run) episodes(ctx context.Context) error {
 		}
 		r.noteEpisode(&r.report.Episodes[len(r.report.Episodes)-1])
 		if r.report.Done {
+			r.noteWhatWasNotTried()
 			return errors.Join(r.timeline.Err(), r.samples.Err())
 		}
 	}

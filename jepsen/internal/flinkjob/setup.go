@@ -18,12 +18,13 @@ type Setup struct{ Home, BackendJar, JobJar string }
 func Find(given Setup) (Setup, error) {
 	root, problems := checkout(), []error{checkJava()}
 	for _, part := range []struct {
-		path                        *string
-		what, usual, inside, target string
+		path                              *string
+		what, usual, inside, target, flag string
 	}{
-		{&given.Home, "Flink's distribution", ".deps/flink", "lib", "flink-tools"},
-		{&given.BackendJar, "the backend's jar", "flink/backend/target/keelstate-flink-2.2.jar", "", "flink-jar"},
-		{&given.JobJar, "the job's jar", "flink/chaos/target/chaos.jar", "", "flink-jar"},
+		{&given.Home, "Flink's distribution", ".deps/flink", "lib", "flink-tools", "flink-home"},
+		{&given.BackendJar, "the backend's jar", "flink/backend/target/keelstate-flink-2.2.jar", "", "flink-jar",
+			"flink-jar"},
+		{&given.JobJar, "the job's jar", "flink/chaos/target/chaos.jar", "", "flink-jar", "flink-job-jar"},
 	} {
 		if *part.path == "" {
 			*part.path = filepath.Join(root, part.usual)
@@ -33,8 +34,8 @@ func Find(given Setup) (Setup, error) {
 			_, err = os.Stat(filepath.Join(*part.path, part.inside))
 		}
 		if err != nil {
-			problems = append(problems,
-				fmt.Errorf("%s is missing (%w); run make %s in a checkout", part.what, err, part.target))
+			problems = append(problems, fmt.Errorf("%s is missing (%w); run make %s in a checkout, or give --%s",
+				part.what, err, part.target, part.flag))
 		}
 	}
 	return given, errors.Join(problems...)
