@@ -193,11 +193,9 @@ func (p *pipe[Q, A]) sender() {
 		if len(batch) == 0 {
 			continue
 		}
-		if err := s.send(batch); err != nil {
-			// The stream's own error comes from recv, and breaks the pipe there.
-			<-p.ctx.Done()
-			return
-		}
+		// Only recv knows whether the stream has ended, and breaks the pipe then. If the connection was lost
+		// before the stream's headers left, send fails, but gRPC repeats its message on a new connection.
+		_ = s.send(batch)
 	}
 }
 
