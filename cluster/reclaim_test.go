@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -94,6 +95,30 @@ func TestTheSpaceOfAReleasedJobReturnsOnEveryNode(t *testing.T) {
 	k.Start(f)
 	k.awaitAtMost(8)
 	k.checkHashes()
+}
+
+// A replica that catches up from the log takes no snapshot, which would remove the files as well.
+func TestTheSpaceOfAnUnusedFetchReturnsOnAQuietShard(t *testing.T) {
+	t.Parallel()
+	for role, nodes := range map[string]int{"leader": 1, "follower": 3} {
+		t.Run(role, func(t *testing.T) {
+			t.Parallel()
+			k, node := newKit(t, testcluster.Options{Nodes: nodes}), 0
+			if nodes > 1 {
+				node = k.follower()
+			}
+			k.Stop(node)
+			fetch := filepath.Join(k.Dir(node), "groups", "1", "1", "incoming", strings.Repeat("c0", 32))
+			if err := os.Mkdir(fetch, 0o750); err != nil {
+				t.Fatal(err)
+			}
+			if err := os.WriteFile(filepath.Join(fetch, "000026.sst"), make([]byte, 9<<20), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			k.Start(node)
+			k.awaitAtMost(8)
+		})
+	}
 }
 
 func TestTheSpaceOfAReleasedJobReturnsAfterASplitAndAgainAfterARollback(t *testing.T) {

@@ -71,6 +71,7 @@ func (r *Replica) compare() {
 		r.lag.heard.Set(time.Now())
 		r.lag.leaderLast.Store(0)
 		r.lag.level.Store(true)
+		r.dropFetches()
 		return
 	}
 	leader := r.LeaderNode()
@@ -89,8 +90,12 @@ func (r *Replica) compare() {
 		r.lag.first = a.LastIndex
 	}
 	// What a leader had not committed may have gone with it.
-	if has, all := r.progress(); all && has >= min(r.lag.first, a.LastIndex) {
+	has, all := r.progress()
+	if all && has >= min(r.lag.first, a.LastIndex) {
 		r.lag.level.Store(true)
+	}
+	if has >= a.LastIndex {
+		r.dropFetches()
 	}
 }
 

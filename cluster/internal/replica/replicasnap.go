@@ -162,6 +162,14 @@ func (r *Replica) prepareSnapshot(ctx context.Context, m transport.SnapshotMeta,
 	return nil
 }
 
+// dropFetches is called while the replica lacks nothing of its leader's log. The next snapshot
+// would remove the files of an unused fetch too, but a quiet shard takes none.
+func (r *Replica) dropFetches() {
+	if err := r.snaps.DropFetches(); err != nil {
+		r.Logger.Warn("removing fetches that were given up", "error", err)
+	}
+}
+
 // OpenFile opens a file of the snapshot whose manifest has that checksum, for a peer.
 func (r *Replica) OpenFile(sum, name string) (io.ReadCloser, int64, error) {
 	dir, err := r.snaps.FilesOf(sum)

@@ -59,7 +59,8 @@ type Store struct {
 		published string
 		// unsynced says that a power loss may still take it, so the older ones must stay.
 		unsynced bool
-		// busy counts the fetches that run, by directory name.
+		// busy counts the fetches that run, by directory name. One that has ended stays with 0,
+		// because it may have left files.
 		busy map[string]int
 		// sentAs has, by snapshot, the checksum of its manifest with all files hashed.
 		sentAs map[string]string
@@ -109,6 +110,9 @@ func Open(dir string, logger *slog.Logger, remove func(path string) error) (*Sto
 	if err != nil {
 		return nil, fmt.Errorf("opening snapshot store: %w", err)
 	}
+	if newest != "" {
+		s.mu.busy[newest] = 0
+	}
 	return s, nil
 }
 
@@ -120,21 +124,6 @@ func (s *Store) MakeDirs() error {
 		}
 	}
 	return nil
-}
-
-// newestFetch is the directory that was changed last, empty if there is none.
-func newestFetch(dir string) (string, error) {
-	entries, err := os.ReadDir(dir)
-	if err != nil {
-		return "", err
-	}
-	newest, at := "", time.Time{}
-	for _, e := range entries {
-		if info, err := e.Info(); err == nil && !strings.HasPrefix(e.Name(), "tmp-") && info.ModTime().After(at) {
-			newest, at = e.Name(), info.ModTime()
-		}
-	}
-	return newest, nil
 }
 
 func (s *Store) Incoming() string  { return filepath.Join(s.dir, "incoming") }
@@ -391,29 +380,6 @@ func (k *snapSink) Close() error {
 	return nil
 }
 
-// Hold marks an incoming directory as in use until release is called.
-func (s *Store) Hold(manifest []byte) (release func()) {
-	name := ManifestSum(manifest)
-	s.mu.Lock()
-	s.mu.busy[name]++
-	s.mu.Unlock()
-	return func() {
-		s.mu.Lock()
-		if s.mu.busy[name]--; s.mu.busy[name] == 0 {
-			delete(s.mu.busy, name)
-		}
-		s.mu.Unlock()
-	}
-}
-
-// isBusy says whether an entry of incoming must stay: checkpoints that are being
-// made, and fetches that run.
-func (s *Store) isBusy(name string) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return strings.HasPrefix(name, "tmp-") || s.mu.busy[name] > 0
-}
-
 func (k *snapSink) fill(tmp string, raw []byte, manifest *snapshot.Manifest) error {
 	s := k.store
 	if err := os.Mkdir(tmp, 0o750); err != nil {
@@ -509,6 +475,7 @@ func (s *Store) Stage(ctx context.Context, checkpoint string, m *snapshot.Manife
 	if err != nil {
 		return nil, fmt.Errorf("encoding manifest: %w", err)
 	}
+	s.forgetFetch(raw)
 	to := s.IncomingDir(raw)
 	if err := os.RemoveAll(to); err != nil {
 		return nil, fmt.Errorf("staging checkpoint: %w", err)
