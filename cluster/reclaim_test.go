@@ -107,8 +107,12 @@ func TestTheSpaceOfAnUnusedFetchReturnsOnAQuietShard(t *testing.T) {
 			if nodes > 1 {
 				node = k.follower()
 			}
-			k.Stop(node)
 			fetch := filepath.Join(k.Dir(node), "groups", "1", "1", "incoming", strings.Repeat("c0", 32))
+			k.Eventually("the node has made its replica", func() error {
+				_, err := os.Stat(filepath.Dir(fetch))
+				return err
+			})
+			k.Stop(node)
 			if err := os.Mkdir(fetch, 0o750); err != nil {
 				t.Fatal(err)
 			}
