@@ -168,6 +168,12 @@ func calm(_ int, o *cluster.Options) { o.ElectionTimeout = time.Second }
 // sharing makes a cluster that is not founded, on the object store of k.
 func (k *checkpointKit) sharing(o testcluster.Options) *checkpointKit {
 	k.t.Helper()
+	return k.sharingIn(k.t, o)
+}
+
+// sharingIn is sharing for a subtest, with which the cluster ends.
+func (k *checkpointKit) sharingIn(t *testing.T, o testcluster.Options) *checkpointKit {
+	t.Helper()
 	next := &checkpointKit{objects: k.objects, driver: k.driver}
 	configure := o.Configure
 	o.Unfounded = true
@@ -183,7 +189,7 @@ func (k *checkpointKit) sharing(o testcluster.Options) *checkpointKit {
 			configure(i, opts)
 		}
 	}
-	next.kit = newKit(k.t, o)
+	next.kit = newKit(t, o)
 	next.values, next.sums, next.lists, next.maps = k.values, k.sums, k.lists, k.maps
 	return next
 }
@@ -240,7 +246,9 @@ func TestRestoreIntoANewClusterOfAnySize(t *testing.T) {
 		old.change(keys, 3) // not in it
 		for _, size := range restoreSizes {
 			t.Run(fmt.Sprintf("%d-nodes-%d-shards", size.nodes, size.shards), func(t *testing.T) {
-				next := k.sharing(testcluster.Options{Engine: engine, Nodes: size.nodes, Shards: size.shards, KeyGroups: 16})
+				next := k.sharingIn(t, testcluster.Options{
+					Engine: engine, Nodes: size.nodes, Shards: size.shards, KeyGroups: 16,
+				})
 				r := next.restored(c.URI)
 				if got := r.contents(keys); !slices.Equal(got, want) {
 					t.Fatalf("restored\n%q\nwant\n%q", got, want)
@@ -262,7 +270,8 @@ func TestRestoreIntoANewClusterOfAnySize(t *testing.T) {
 					t.Fatalf("restarted\n%q\nwant\n%q", got, changed)
 				}
 				own := next.mustCreate()
-				again := k.sharing(testcluster.Options{Engine: engine, Nodes: 1, Shards: 2, KeyGroups: 16}).restored(own.URI)
+				single := k.sharingIn(t, testcluster.Options{Engine: engine, Nodes: 1, Shards: 2, KeyGroups: 16})
+				again := single.restored(own.URI)
 				if got := again.contents(keys); !slices.Equal(got, changed) || again.top.Incarnation != old.top.Incarnation+2 {
 					t.Fatalf("restored again, incarnation %d\n%q\nwant\n%q", again.top.Incarnation, got, changed)
 				}
