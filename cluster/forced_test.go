@@ -63,9 +63,7 @@ func (k *checkpointKit) terms() map[base.GroupID]uint64 {
 func TestForcedFlushesAndCompactionsUnderWrites(t *testing.T) {
 	t.Parallel()
 	const shards, bound = 4, 20 * time.Second
-	// The claim is about the default timeout. A busy machine alone exceeds the short one of test clusters.
-	defaultTimeout := func(_ int, o *cluster.Options) { o.ElectionTimeout = 0 }
-	k := newCheckpointKit(t, testcluster.Options{Engine: "rocks", Shards: shards, Configure: defaultTimeout})
+	k := newCheckpointKit(t, testcluster.Options{Engine: "rocks", Shards: shards})
 	top, err := k.Node(0).Topology(k.ctx(), 0)
 	if err != nil {
 		t.Fatal(err)
