@@ -26,7 +26,10 @@ const retainSystemSnapshots = 2
 // log that it replaced is cut.
 type systemSnapshots struct {
 	*raft.FileSnapshotStore
-	dir string
+	dir    string
+	logger hclog.Logger
+	// reported has the ids of the damaged snapshots that List has logged.
+	reported sync.Map
 	// removeLeftovers is called when a new snapshot is durable.
 	removeLeftovers func()
 }
@@ -51,7 +54,7 @@ func openSystemSnapshots(root, dir string, logger hclog.Logger) (*systemSnapshot
 		}
 	})
 	dir = filepath.Join(dir, "snapshots")
-	return &systemSnapshots{FileSnapshotStore: files, dir: dir, removeLeftovers: remove}, nil
+	return &systemSnapshots{FileSnapshotStore: files, dir: dir, logger: logger, removeLeftovers: remove}, nil
 }
 
 // leftovers returns what raft never removes: the snapshots of a generation's directory that a crash has left half
@@ -81,14 +84,18 @@ func (s *systemSnapshots) Create(version raft.SnapshotVersion, index, term uint6
 	if err != nil {
 		return nil, err
 	}
-	return &systemSink{SnapshotSink: sink, dir: s.dir, durable: s.removeLeftovers}, nil
+	sum := checksumName(&raft.SnapshotMeta{
+		Version: version, Index: index, Term: term, Configuration: c, ConfigurationIndex: configuration})
+	if err := os.WriteFile(filepath.Join(s.dir, sink.ID()+".tmp", sum), nil, 0o600); err != nil {
+		return nil, errors.Join(err, sink.Cancel())
+	}
+	return &systemSink{SnapshotSink: sink, store: s}, nil
 }
 
 type systemSink struct {
 	raft.SnapshotSink
-	dir     string
-	done    bool
-	durable func()
+	store *systemSnapshots
+	done  bool
 }
 
 // Cancel drops the snapshot.
@@ -104,13 +111,16 @@ func (k *systemSink) Close() error {
 		return nil
 	}
 	k.done = true
+	if err := k.store.removeDamaged(); err != nil {
+		return errors.Join(fmt.Errorf("removing damaged snapshots of the system group: %w", err), k.Cancel())
+	}
 	if err := k.SnapshotSink.Close(); err != nil {
 		return err
 	}
-	if err := vfs.OS.SyncDir(filepath.Join(k.dir, k.ID())); err != nil {
+	if err := vfs.OS.SyncDir(filepath.Join(k.store.dir, k.ID())); err != nil {
 		return fmt.Errorf("making snapshot %s of the system group durable: %w", k.ID(), err)
 	}
-	k.durable()
+	k.store.removeLeftovers()
 	return nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"io"
 	"path/filepath"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
 	"github.com/keelstate/keelstate/broadcast"
@@ -15,10 +16,12 @@ import (
 // ReadStopped returns the metadata at the end of a stopped replica's log, committed or
 // not, and the position of that end. It writes to dir, which must be a copy.
 func ReadStopped(dir string, log raft.LogStore) (_ *meta.View, term, index uint64, _ error) {
-	snaps, err := raft.NewFileSnapshotStore(dir, retainSystemSnapshots, io.Discard)
+	files, err := raft.NewFileSnapshotStore(dir, retainSystemSnapshots, io.Discard)
 	if err != nil {
 		return nil, 0, 0, err
 	}
+	snaps := &systemSnapshots{FileSnapshotStore: files, dir: filepath.Join(dir, "snapshots"),
+		logger: hclog.NewNullLogger()}
 	s := &System{Store: broadcast.New(broadcast.Options{})}
 	defer s.Store.Close()
 	metas, err := snaps.List()
