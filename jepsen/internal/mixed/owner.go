@@ -117,28 +117,35 @@ func (w *jobWorker) prepare(head uint64) *keel.Batch {
 // has consumed makes a shard refuse its part of the batch, with the records and the position.
 func (w *jobWorker) send(b *keel.Batch) error {
 	draw := w.r.IntN(16)
+	// The job must see a reload. At a low rate, few workers live long enough to cause one by chance.
+	provoke := w.count.reloads.Load() == 0 && w.r.IntN(2) == 0
+	if provoke {
+		draw = 0
+	}
 	var due duePage
 	if draw < 2 {
 		var err error
 		if due, err = w.due(w.ctx, w.owner.KeyGroups(), eventTimeAt(slices.Min(w.next[:])), 20); err != nil {
 			return err
 		}
-		if w.r.IntN(2) == 0 && len(w.handled) > 0 {
+		if (provoke || w.r.IntN(2) == 0) && len(w.handled) > 0 {
 			due = w.handled // as a handler that has lost a race
 		}
 		w.handled = due
 	}
 	if draw == 0 {
-		if w.fire(b, due); w.r.IntN(2) == 0 {
+		if w.fire(b, due); !provoke && w.r.IntN(2) == 0 {
 			_, err := b.Commit(w.ctx)
 			return errors.Join(err, w.drain(0))
 		}
 	}
 	w.open = append(w.open, b.Start(w.ctx))
-	switch draw {
-	case 1:
+	switch {
+	case provoke:
+		return w.drain(0)
+	case draw == 1:
 		w.open = append(w.open, w.fire(w.owner.Batch(), due).Start(w.ctx))
-	case 2, 3:
+	case draw == 2, draw == 3:
 		return errors.Join(w.owner.Flush(w.ctx), w.drain(0))
 	}
 	return w.drain(pipelineDepth)
