@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"testing"
 
+	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster"
 	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/internal/testcluster"
@@ -81,4 +82,28 @@ func TestAWrongIndexOfAMetadataSnapshotSkipsNoEntries(t *testing.T) {
 		k.checkCatchesUp(f)
 		k.checkSameMetadata(leader, f)
 	})
+}
+
+func TestMetadataSnapshotsHaveAChecksumFromClusterVersion5(t *testing.T) {
+	for version, want := range map[int]bool{meta.Version4: false, meta.Version5: true} {
+		simulatedRun(t, fmt.Sprint(version), func(t *testing.T) {
+			k := newKit(t, testcluster.Options{
+				Configure: func(_ int, o *cluster.Options) { o.MaxClusterVersion = version }})
+			f := (k.Leader(base.SystemGroup) + 1) % 3
+			k.emptyLogs(k.Running()...)
+			k.Stop(f)
+			if err := os.RemoveAll(filepath.Join(k.Dir(f), "system")); err != nil {
+				t.Fatal(err)
+			}
+			k.Start(f) // it learns the version from the leader's snapshot
+			k.checkCatchesUp(f)
+			for i := range 3 {
+				for _, dir := range mustGlob(t, filepath.Join(k.Dir(i), "system/*/snapshots/*[0-9]")) {
+					if sums, err := filepath.Glob(dir + "/meta1-*"); err != nil || (len(sums) == 1) != want {
+						t.Errorf("%s has the checksums %q (%v)", dir, sums, err)
+					}
+				}
+			}
+		})
+	}
 }

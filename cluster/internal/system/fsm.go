@@ -20,6 +20,8 @@ type systemFSM struct {
 	fatal func(error)
 	// changed is called after each command that changed the map; may be nil.
 	changed func()
+	// restored is called after a snapshot has replaced the map; may be nil.
+	restored func()
 	// stopped is why nothing more is applied; owned by raft's apply goroutine.
 	stopped error
 }
@@ -59,7 +61,11 @@ func (f *systemFSM) Snapshot() (raft.FSMSnapshot, error) {
 // Restore implements raft.FSM: all or nothing.
 func (f *systemFSM) Restore(r io.ReadCloser) error {
 	defer func() { _ = r.Close() }() // it was only read
-	return f.store.Restore(r)
+	err := f.store.Restore(r)
+	if err == nil && f.restored != nil {
+		f.restored()
+	}
+	return err
 }
 
 type systemSnapshot struct{ snap *broadcast.Snapshot }

@@ -13,8 +13,10 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster/internal/datadir"
 	"github.com/keelstate/keelstate/internal/base"
+	"github.com/keelstate/keelstate/internal/vfs"
 )
 
 // Raft's file store has no checksum for meta.json. With a wrong index there a replica would skip entries, and with a
@@ -32,7 +34,23 @@ func checksumName(m *raft.SnapshotMeta) string {
 	return fmt.Sprintf("%s%08x", checksumPrefix, crc32.Checksum(text, crc32.MakeTable(crc32.Castagnoli)))
 }
 
-// verifyMeta returns base.ErrCorrupt unless m fits the directory of snapshot id. A snapshot of an earlier release has
+// writeChecksum adds the checksum file to the newest snapshot if the cluster's version allows it. It runs again after
+// a restore, because a joining node learns that version from the snapshot. A snapshot is usable without the file, so
+// a failure is only logged.
+func (s *systemSnapshots) writeChecksum() {
+	if s.clusterVersion == nil || s.clusterVersion() < meta.Version5 {
+		return
+	}
+	path := s.dueChecksum.Swap(nil)
+	if path == nil {
+		return
+	}
+	if err := errors.Join(os.WriteFile(*path, nil, 0o600), vfs.OS.SyncDir(filepath.Dir(*path))); err != nil {
+		s.logger.Warn("writing the checksum of a snapshot", "error", err)
+	}
+}
+
+// verifyMeta returns base.ErrCorrupt unless m fits the directory of snapshot id. A snapshot from before version 5 has
 // no checksum, but its name confirms the term and the index.
 func (s *systemSnapshots) verifyMeta(id string, m *raft.SnapshotMeta) error {
 	if m.ID != id || m.Version != 1 || !strings.HasPrefix(id, fmt.Sprintf("%d-%d-", m.Term, m.Index)) {

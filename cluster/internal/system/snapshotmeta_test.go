@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/keelstate/keelstate/broadcast"
 	"github.com/keelstate/keelstate/cluster/internal/datadir"
 	"github.com/keelstate/keelstate/internal/base"
 )
@@ -111,6 +112,7 @@ func TestANewSnapshotHasItsChecksumAndReplacesADamagedOne(t *testing.T) {
 		s.writeMeta(t, bytes.Replace(s.text, []byte(damage[0]), []byte(damage[1]), 1))
 		_, network := raft.NewInmemTransport("n2")
 		m := goldenMeta
+		s.clusterVersion = func() int { return 5 }
 		sink, err := s.Create(m.Version, m.Index, m.Term, m.Configuration, m.ConfigurationIndex, network)
 		if err != nil {
 			t.Fatal(err)
@@ -131,4 +133,77 @@ func FuzzSnapshotMeta(f *testing.F) {
 	s := openGolden(f, "v1")
 	f.Add(s.text)
 	f.Fuzz(func(t *testing.T, text []byte) { s.expectRightOrNothing(t, text, true) })
+}
+
+func TestAReceivedSnapshotGetsItsChecksumOnceItShowsVersion5(t *testing.T) {
+	s, version := openGolden(t, "v0"), 0
+	s.clusterVersion = func() int { return version }
+	sink, err := s.Create(1, 60000, 200, raft.Configuration{}, 1, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := sink.Close(); err != nil {
+		t.Fatal(err)
+	}
+	for _, step := range []struct{ version, files int }{{4, 2}, {5, 3}} {
+		version = step.version
+		s.writeChecksum()
+		if names, err := datadir.DirNames(filepath.Join(s.dir, sink.ID())); err != nil || len(names) != step.files {
+			t.Errorf("at version %d the snapshot has %q (%v), want %d files", version, names, err, step.files)
+		}
+	}
+}
+
+// storeWithDamagedNewest has snapshots at 2 and 4, and a meta.json that moves the second one to 6.
+func storeWithDamagedNewest(t *testing.T) (*systemSnapshots, []*raft.Log) {
+	t.Helper()
+	root := t.TempDir()
+	s, err := openSystemSnapshots(root, filepath.Join(root, "1"), hclog.NewNullLogger())
+	if err != nil {
+		t.Fatal(err)
+	}
+	store := broadcast.New(broadcast.Options{})
+	defer store.Close()
+	var entries []*raft.Log
+	var newest string
+	for i := uint64(1); i <= 6; i++ {
+		entries = append(entries, &raft.Log{Index: i, Term: 1, Type: raft.LogCommand, Data: broadcast.EncodeTick(i)})
+		if _, err := store.Apply(i, entries[i-1].Data); err != nil {
+			t.Fatal(err)
+		}
+		if i != 2 && i != 4 {
+			continue
+		}
+		sink, err := s.Create(1, i, 1, raft.Configuration{}, 1, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := (&systemSnapshot{snap: store.Snapshot()}).Persist(sink); err != nil {
+			t.Fatal(err)
+		}
+		newest = filepath.Join(s.dir, sink.ID(), "meta.json")
+	}
+	text, err := os.ReadFile(newest)
+	text = bytes.Replace(text, []byte(`"Index":4`), []byte(`"Index":6`), 1)
+	if err := errors.Join(err, os.WriteFile(newest, text, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	return s, entries
+}
+
+func TestAStoppedReplicaIsReadFromItsOlderSnapshotIfTheLogReachesIt(t *testing.T) {
+	for first, want := range map[int]error{3: nil, 5: base.ErrDamaged} {
+		s, entries := storeWithDamagedNewest(t)
+		log := raft.NewInmemStore()
+		if err := log.StoreLogs(entries[first-1:]); err != nil {
+			t.Fatal(err)
+		}
+		v, _, index, err := ReadStopped(filepath.Dir(s.dir), log)
+		if !errors.Is(err, want) {
+			t.Fatalf("with a log from %d, the error is %v, want %v", first, err, want)
+		}
+		if err == nil && (index != 6 || v.Clock() != 6) {
+			t.Errorf("read up to entry %d with the clock at %d, want 6 and 6", index, v.Clock())
+		}
+	}
 }

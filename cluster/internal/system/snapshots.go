@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -30,6 +31,10 @@ type systemSnapshots struct {
 	logger hclog.Logger
 	// reported has the ids of the damaged snapshots that List has logged.
 	reported sync.Map
+	// clusterVersion gates the checksum files; without it none is written.
+	clusterVersion func() int
+	// dueChecksum is the path of the newest snapshot's checksum file until it is written.
+	dueChecksum atomic.Pointer[string]
 	// removeLeftovers is called when a new snapshot is durable.
 	removeLeftovers func()
 }
@@ -86,16 +91,14 @@ func (s *systemSnapshots) Create(version raft.SnapshotVersion, index, term uint6
 	}
 	sum := checksumName(&raft.SnapshotMeta{
 		Version: version, Index: index, Term: term, Configuration: c, ConfigurationIndex: configuration})
-	if err := os.WriteFile(filepath.Join(s.dir, sink.ID()+".tmp", sum), nil, 0o600); err != nil {
-		return nil, errors.Join(err, sink.Cancel())
-	}
-	return &systemSink{SnapshotSink: sink, store: s}, nil
+	return &systemSink{SnapshotSink: sink, store: s, checksum: sum}, nil
 }
 
 type systemSink struct {
 	raft.SnapshotSink
-	store *systemSnapshots
-	done  bool
+	store    *systemSnapshots
+	checksum string
+	done     bool
 }
 
 // Cancel drops the snapshot.
@@ -120,6 +123,9 @@ func (k *systemSink) Close() error {
 	if err := vfs.OS.SyncDir(filepath.Join(k.store.dir, k.ID())); err != nil {
 		return fmt.Errorf("making snapshot %s of the system group durable: %w", k.ID(), err)
 	}
+	path := filepath.Join(k.store.dir, k.ID(), k.checksum)
+	k.store.dueChecksum.Store(&path)
+	k.store.writeChecksum()
 	k.store.removeLeftovers()
 	return nil
 }

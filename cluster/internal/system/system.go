@@ -97,6 +97,7 @@ func Start(ctx context.Context, o Options, generation uint64, bootstrap bool) (*
 	if err != nil {
 		return nil, fmt.Errorf("opening the system group's snapshots: %w", err)
 	}
+	snaps.clusterVersion = s.clusterVersion
 	end, err := s.checkRestart(snaps)
 	if err != nil {
 		return nil, err
@@ -109,8 +110,9 @@ func Start(ctx context.Context, o Options, generation uint64, bootstrap bool) (*
 		first = &raft.Configuration{Servers: []raft.Server{{
 			ID: raft.ServerID(id), Address: raft.ServerAddress(o.NodeID), Suffrage: raft.Voter}}}
 	}
+	fsm := &systemFSM{store: s.Store, fatal: o.Fatal, changed: s.NonKeyed.Applied, restored: snaps.writeChecksum}
 	err = s.Start(o.Transport, raftgroup.Hooks{
-		FSM: &systemFSM{store: s.Store, fatal: o.Fatal, changed: s.NonKeyed.Applied}, Snaps: snaps,
+		FSM: fsm, Snaps: snaps,
 		TakeOffice: s.takeOffice, Changed: o.Changed,
 		Applied: func() uint64 { return s.Store.Snapshot().AppliedIndex() },
 		// A log that does not fit its promises is looked at by checkSystem at the
@@ -285,6 +287,15 @@ func (s *System) LeaseFromMs(v *meta.View) uint64 {
 
 // View is the newest metadata that this node knows.
 func (s *System) View() (*meta.View, error) { return s.mirror.View() }
+
+// clusterVersion is the version in this node's copy of the metadata, or 0 if that cannot be read.
+func (s *System) clusterVersion() int {
+	v, err := s.View()
+	if err != nil {
+		return 0
+	}
+	return v.Version()
+}
 
 // Sync makes this node's copy at least as new as every change that was
 // acknowledged anywhere before the call: a linearizable read of the metadata.
