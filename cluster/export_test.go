@@ -451,3 +451,12 @@ func (n *Node) DiskIsFull() bool {
 	_, full := n.disk.Room()
 	return full
 }
+
+// AppendEntry has the leader of a shard log an entry that changes nothing.
+func (n *Node) AppendEntry(ctx context.Context, g base.GroupID) error {
+	r, err := n.replicaOf(g)
+	if err == nil {
+		_, err = r.Command(ctx, raftfsm.AppendTick(nil, 0))
+	}
+	return err
+}

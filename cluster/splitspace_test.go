@@ -18,6 +18,7 @@ func TestTheOtherHalfOfASplitGoesAfterItsLastReader(t *testing.T) {
 			t.Parallel()
 			m := &members{kit: newKit(t, testcluster.Options{Engine: "rocks", Nodes: 1})}
 			m.storeJob(m.declareBranched(), "job", 2)
+			m.flushShard()
 			view, err := m.Node(0).ViewShard(1)
 			if err != nil {
 				t.Fatal(err)

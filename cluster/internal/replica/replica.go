@@ -517,6 +517,7 @@ func (r *Replica) installStore(manifest *snapshot.Manifest, files string) error 
 		return errors.Join(fmt.Errorf("installing snapshot: %w", err), back, store.Close())
 	}
 	r.backup.StoreInstalled()
+	r.reshaping.inherited.installs.Add(1)
 	return nil
 }
 

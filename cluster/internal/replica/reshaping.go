@@ -31,6 +31,7 @@ type reshaping struct {
 	// freed the space.
 	snapped, settled atomic.Uint64
 	settling         atomic.Bool
+	inherited        inheritance
 }
 
 // preparation is work that shortens the pause of an operation. It may outlast a request.
@@ -90,7 +91,7 @@ func (r *Replica) reopenIfPassing(err error) error {
 	return datadir.MissingAsCorrupt(err)
 }
 
-// settled reports whether the store and snapshot have nothing of an earlier range.
+// settled reports whether the store is trimmed and the snapshot has the present range.
 func (r *Replica) settled() bool {
 	h := r.machine.Header()
 	return h.RangeIndex == 0 || r.reshaping.settled.Load() == uint64(h.Epoch)
@@ -118,6 +119,7 @@ func (r *Replica) checkReshaping(v *meta.View) {
 		}
 	}
 	r.startSettling(false)
+	r.startRenewingSnapshot(h)
 	seen := tidied{v.Revision(), h.AppliedIndex, r.Log.Bytes()}
 	if r.reshaping.tidy == seen && r.reshaping.tidyLooks < maxTidyLooks {
 		r.reshaping.tidyLooks++
@@ -193,6 +195,7 @@ func (r *Replica) startSettling(urgent bool) {
 	}
 	r.Spawn(func() {
 		defer r.reshaping.settling.Store(false)
+		store := r.reshaping.inherited.store()
 		h := r.machine.Header()
 		if r.machine.ViewedBeyond(h.Range) {
 			r.closeMarkViews(r.Ctx)
@@ -207,6 +210,9 @@ func (r *Replica) startSettling(urgent bool) {
 		}
 		r.reshaping.snapped.Store(uint64(h.Epoch))
 		if !held {
+			if h.Epoch != r.openedEpoch { // the snapshot was taken after the compaction
+				r.reshaping.inherited.renewed.Store(store)
+			}
 			r.reshaping.settled.Store(uint64(h.Epoch))
 		}
 	})
@@ -228,14 +234,10 @@ func (r *Replica) settleRange(h *raftfsm.Header, held bool) error {
 	if err != nil {
 		return err
 	}
-	// A snapshot from before a restart may have been taken for another reason, ahead of the compaction.
+	// A snapshot from before a restart has the range. If it also pins the other half, renewSnapshot replaces it.
 	done := !merged && h.Epoch == r.openedEpoch && len(all) > 0 && all[len(all)-1].Index > h.RangeIndex
 	if _, short := r.host.DiskRoom(); !held && (!done || !short) {
-		freed, err := r.trim(h)
-		if err != nil && r.Ctx.Err() == nil {
-			r.Logger.Warn("compacting after a split; later compactions will free the space", "error", r.Suspect(err))
-		}
-		done = done && !freed
+		r.trim(h)
 	}
 	if done {
 		return nil
@@ -265,19 +267,18 @@ func (r *Replica) settleRange(h *raftfsm.Header, held bool) error {
 	return err
 }
 
-// trim reports whether the store has shrunk.
-func (r *Replica) trim(h *raftfsm.Header) (bool, error) {
+// trim compacts away the keys outside the range. A failure is only logged.
+func (r *Replica) trim(h *raftfsm.Header) {
 	store, release, err := r.machine.Store()
-	if err != nil {
-		return false, err
+	if err == nil {
+		defer release()
+		err = store.Flush()
 	}
-	defer release()
-	t, ok := store.(engine.Trimmer)
-	if err := store.Flush(); err != nil || !ok {
-		return false, err
+	if t, ok := store.(engine.Trimmer); ok && err == nil {
+		lo, hi := state.Layout{M: h.M}.GroupBounds(h.Range)
+		err = t.Trim(r.Ctx, lo, hi)
 	}
-	before := store.Stats().DiskBytes
-	lo, hi := state.Layout{M: h.M}.GroupBounds(h.Range)
-	err = t.Trim(r.Ctx, lo, hi)
-	return store.Stats().DiskBytes < before, err
+	if err != nil && r.Ctx.Err() == nil {
+		r.Logger.Warn("compacting after a split; later compactions will free the space", "error", r.Suspect(err))
+	}
 }
