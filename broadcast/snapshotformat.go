@@ -179,6 +179,22 @@ func (d *snapshotReader) read() (*Snapshot, error) {
 	return s, nil
 }
 
+// versionIsDamaged reports whether the rest of the header has the checksum of a known version.
+func (d *snapshotReader) versionIsDamaged() bool {
+	rest, err := d.r.Peek(snapshotHeaderLen - 6)
+	if err != nil {
+		return false
+	}
+	body, sum := rest[:len(rest)-4], binary.LittleEndian.Uint32(rest[len(rest)-4:])
+	for _, known := range []uint16{snapshotVersion, skippedVersion} {
+		head := binary.LittleEndian.AppendUint16([]byte(snapshotMagic), known)
+		if crc32.Checksum(append(head, body...), castagnoli) == sum {
+			return true
+		}
+	}
+	return false
+}
+
 func (d *snapshotReader) header() (*Snapshot, uint64, error) {
 	// Magic and version first: a later version may have another header.
 	b, err := d.next(6)
@@ -190,6 +206,9 @@ func (d *snapshotReader) header() (*Snapshot, uint64, error) {
 	}
 	version := binary.LittleEndian.Uint16(b[4:])
 	if version != snapshotVersion && version != skippedVersion {
+		if d.versionIsDamaged() {
+			return nil, 0, fmt.Errorf("version %d has the checksum of another one: %w", version, base.ErrCorrupt)
+		}
 		return nil, 0, fmt.Errorf("version %d, this build knows up to %d: %w", version, skippedVersion, base.ErrFormatVersion)
 	}
 	d.add(b)

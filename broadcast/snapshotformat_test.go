@@ -2,9 +2,11 @@ package broadcast
 
 import (
 	"bytes"
+	"encoding/binary"
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"strings"
 	"testing"
@@ -112,12 +114,20 @@ func TestSnapshotWithAnyFlippedBitIsRefused(t *testing.T) {
 		c := bytes.Clone(b)
 		c[i/8] ^= 1 << (i % 8)
 		_, err := ReadSnapshot(bytes.NewReader(c))
-		want := base.ErrCorrupt
-		if i/8 == 4 || i/8 == 5 {
-			want = base.ErrFormatVersion
+		if !errors.Is(err, base.ErrCorrupt) {
+			t.Errorf("bit %d: %v", i, err)
 		}
-		if !errors.Is(err, want) {
-			t.Errorf("bit %d: %v, want %v", i, err, want)
+	}
+}
+
+func TestSnapshotOfALaterVersionIsNoDamage(t *testing.T) {
+	b := snapshotBytes(t, goldenStore(t))
+	b[4] = skippedVersion + 1
+	binary.LittleEndian.PutUint32(b[snapshotHeaderLen-4:], crc32.Checksum(b[:snapshotHeaderLen-4], castagnoli))
+	for _, in := range [][]byte{b, b[:6]} {
+		_, err := ReadSnapshot(bytes.NewReader(in))
+		if !errors.Is(err, base.ErrFormatVersion) || errors.Is(err, base.ErrCorrupt) {
+			t.Errorf("%d bytes: %v", len(in), err)
 		}
 	}
 }

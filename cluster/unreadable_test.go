@@ -109,3 +109,25 @@ func TestACompactionThatMeetsDamageHasTheReplicaRebuilt(t *testing.T) {
 	_, _, _ = m.Node(0).CompactShard(m.ctx(), 1) // it may fail
 	m.awaitRebuilt(0)
 }
+
+func TestAStoreWithADamagedVersionIsBuiltAgain(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ engine, file string }{
+		{"rocks", "keelstate-engine"}, {"mem", "keelstate-engine"}, {"mem", "MANIFEST"}, {"mem", "image-*"},
+	} {
+		t.Run(c.engine+"/"+c.file, func(t *testing.T) {
+			t.Parallel()
+			k := newKit(t, testcluster.Options{Engine: c.engine})
+			onDisk(k)
+			victim := k.follower()
+			k.Stop(victim)
+			path, _ := largest(t, k.Dir(victim), "groups/1/1/store-*/"+c.file)
+			flip(t, path, 9)
+			k.Start(victim)
+			k.mustWrite(k.add("s", 1))
+			k.WaitReady()
+			k.Eventually("the replica has it all", func() error { return k.level(victim) })
+			k.checkHashes()
+		})
+	}
+}

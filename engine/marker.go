@@ -11,6 +11,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/keelstate/keelstate/engine/internal/durable"
+	"github.com/keelstate/keelstate/engine/internal/preamble"
 	"github.com/keelstate/keelstate/internal/base"
 )
 
@@ -56,11 +57,8 @@ func EncodeMarker(m Marker) ([]byte, error) {
 // does not produce.
 func DecodeMarker(b []byte) (Marker, error) {
 	const doing = "decoding engine marker"
-	if len(b) < len(markerMagic)+2 || string(b[:len(markerMagic)]) != markerMagic {
-		return Marker{}, fmt.Errorf("%s: no magic: %w", doing, base.ErrCorrupt)
-	}
-	if v := binary.BigEndian.Uint16(b[len(markerMagic):]); v != markerVersion {
-		return Marker{}, fmt.Errorf("%s: version %d: %w", doing, v, base.ErrFormatVersion)
+	if err := preamble.Check(b, markerMagic, markerVersion); err != nil {
+		return Marker{}, fmt.Errorf("%s: %w", doing, err)
 	}
 	if len(b) < markerFixed+1+markerChecksum || len(b) > maxMarkerFileLen {
 		return Marker{}, fmt.Errorf("%s: %d bytes: %w", doing, len(b), base.ErrCorrupt)

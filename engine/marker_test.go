@@ -62,12 +62,8 @@ func TestMarkerRefusesDamage(t *testing.T) {
 	for bit := range 8 * len(good) {
 		b := append([]byte(nil), good...)
 		b[bit/8] ^= 1 << (bit % 8)
-		want := base.ErrCorrupt
-		if at := bit / 8; at == 8 || at == 9 {
-			want = base.ErrFormatVersion
-		}
-		if _, err := DecodeMarker(b); !errors.Is(err, want) {
-			t.Fatalf("bit %d flipped: %v, want %v", bit, err, want)
+		if _, err := DecodeMarker(b); !errors.Is(err, base.ErrCorrupt) {
+			t.Fatalf("bit %d flipped: %v", bit, err)
 		}
 	}
 	for _, m := range []Marker{{}, {Engine: "x"}, {Layout: 1}, {Engine: string(make([]byte, 33)), Layout: 1}} {

@@ -177,12 +177,8 @@ func TestCheckpointWithAFlippedBitIsRefused(t *testing.T) {
 		b := mustEncodeCheckpoint(t, c)
 		for bit := range 8 * len(b) {
 			b[bit/8] ^= 1 << (bit % 8)
-			want := base.ErrCorrupt
-			if bit/8 == 4 && (b[4] == 0 || b[4] > 3) { // a known version has its checksum checked
-				want = base.ErrFormatVersion
-			}
-			if _, err := snapshot.DecodeCheckpoint(b); !errors.Is(err, want) {
-				t.Fatalf("%s with bit %d flipped: %v, want %v", name, bit, err, want)
+			if _, err := snapshot.DecodeCheckpoint(b); !errors.Is(err, base.ErrCorrupt) {
+				t.Fatalf("%s with bit %d flipped: %v", name, bit, err)
 			}
 			b[bit/8] ^= 1 << (bit % 8)
 		}
@@ -221,7 +217,10 @@ func TestUnknownCheckpointVersionIsNotDamage(t *testing.T) {
 		}
 		c := bytes.Clone(b)
 		c[4] = byte(v)
-		for _, in := range [][]byte{c, reseal(c), c[:5]} {
+		if _, err := snapshot.DecodeCheckpoint(c); !errors.Is(err, base.ErrCorrupt) {
+			t.Fatalf("version %d with the checksum of a known one: %v", v, err)
+		}
+		for _, in := range [][]byte{reseal(c), c[:len(c)-1], c[:5]} {
 			if _, err := snapshot.DecodeCheckpoint(in); !errors.Is(err, base.ErrFormatVersion) || errors.Is(err, base.ErrCorrupt) {
 				t.Fatalf("version %d in %d bytes: %v", v, len(in), err)
 			}

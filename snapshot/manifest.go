@@ -170,6 +170,10 @@ func unseal(what string, raw []byte, magic string, newest byte) (version byte, b
 		return 0, nil, fmt.Errorf("decoding %s: no magic: %w", what, base.ErrCorrupt)
 	}
 	if version = raw[len(magic)]; version == 0 || version > newest {
+		if sealed := sealedVersion(raw, len(magic), newest); sealed != 0 {
+			return 0, nil, fmt.Errorf("decoding %s: version %d has the checksum of version %d: %w",
+				what, version, sealed, base.ErrCorrupt)
+		}
 		return 0, nil, fmt.Errorf("decoding %s: version %d: %w", what, version, base.ErrFormatVersion)
 	}
 	if len(raw) < len(magic)+1+sumLen {
@@ -180,6 +184,22 @@ func unseal(what string, raw []byte, magic string, newest byte) (version byte, b
 		return 0, nil, fmt.Errorf("decoding %s: checksum mismatch: %w", what, base.ErrCorrupt)
 	}
 	return version, body[len(magic)+1:], nil
+}
+
+// sealedVersion returns the known version that makes the checksum right when it is put at offset at, or 0. That tells
+// a damaged version field from a later version, whose checksum may be of another kind.
+func sealedVersion(raw []byte, at int, newest byte) byte {
+	end := len(raw) - sumLen
+	if end <= at {
+		return 0
+	}
+	mended := append([]byte(nil), raw[:end]...)
+	for mended[at] = newest; mended[at] > 0; mended[at]-- {
+		if sum := sha256.Sum256(mended); string(sum[:]) == string(raw[end:]) {
+			break
+		}
+	}
+	return mended[at]
 }
 
 // CheckPlaces says why the files cannot be read from an object store: each that

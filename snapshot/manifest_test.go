@@ -106,12 +106,8 @@ func TestManifestWithAFlippedBitIsRefused(t *testing.T) {
 		b := mustEncode(t, m)
 		for bit := range 8 * len(b) {
 			b[bit/8] ^= 1 << (bit % 8)
-			want := base.ErrCorrupt
-			if b[4] == 0 || b[4] > 3 {
-				want = base.ErrFormatVersion
-			}
-			if _, err := snapshot.Decode(b); !errors.Is(err, want) {
-				t.Fatalf("%s with bit %d flipped: %v, want %v", name, bit, err, want)
+			if _, err := snapshot.Decode(b); !errors.Is(err, base.ErrCorrupt) {
+				t.Fatalf("%s with bit %d flipped: %v", name, bit, err)
 			}
 			b[bit/8] ^= 1 << (bit % 8)
 		}
@@ -127,7 +123,10 @@ func TestUnknownManifestVersionIsNotDamage(t *testing.T) {
 		}
 		c := bytes.Clone(b)
 		c[4] = byte(v)
-		for _, in := range [][]byte{c, reseal(c), c[:5]} {
+		if _, err := snapshot.Decode(c); !errors.Is(err, base.ErrCorrupt) {
+			t.Fatalf("version %d with the checksum of a known one: %v", v, err)
+		}
+		for _, in := range [][]byte{reseal(c), c[:len(c)-1], c[:5]} {
 			_, err := snapshot.Decode(in)
 			if !errors.Is(err, base.ErrFormatVersion) || errors.Is(err, base.ErrCorrupt) {
 				t.Fatalf("version %d in %d bytes: %v", v, len(in), err)

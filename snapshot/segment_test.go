@@ -96,12 +96,8 @@ func TestSegmentsAreFrozenAndWhole(t *testing.T) {
 		}
 		for bit := range 8 * len(b) {
 			b[bit/8] ^= 1 << (bit % 8)
-			want := base.ErrCorrupt
-			if bit/8 == 4 {
-				want = base.ErrFormatVersion
-			}
-			if _, err := snapshot.DecodeSegment(b); !errors.Is(err, want) {
-				t.Fatalf("%s with bit %d flipped: %v, want %v", name, bit, err, want)
+			if _, err := snapshot.DecodeSegment(b); !errors.Is(err, base.ErrCorrupt) {
+				t.Fatalf("%s with bit %d flipped: %v", name, bit, err)
 			}
 			b[bit/8] ^= 1 << (bit % 8)
 		}
@@ -146,7 +142,7 @@ func TestManifestsWithAChangelog(t *testing.T) {
 	}
 	for bit := range 8 * len(b) {
 		b[bit/8] ^= 1 << (bit % 8)
-		if _, err := snapshot.Decode(b); !errors.Is(err, base.ErrCorrupt) && !(bit/8 == 4 && errors.Is(err, base.ErrFormatVersion)) {
+		if _, err := snapshot.Decode(b); !errors.Is(err, base.ErrCorrupt) {
 			t.Fatalf("bit %d flipped: %v", bit, err)
 		}
 		b[bit/8] ^= 1 << (bit % 8)

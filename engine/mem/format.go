@@ -10,6 +10,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/keelstate/keelstate/engine"
+	"github.com/keelstate/keelstate/engine/internal/preamble"
 	"github.com/keelstate/keelstate/internal/base"
 )
 
@@ -39,18 +40,6 @@ const (
 
 func corrupt(format string, args ...any) error {
 	return fmt.Errorf(format+": %w", append(args, base.ErrCorrupt)...)
-}
-
-// checkMagic tells another version from damage. b holds at least the magic and
-// the version if the file is long enough.
-func checkMagic(b []byte, magic string, version uint16) error {
-	if len(b) < len(magic)+2 || string(b[:len(magic)]) != magic {
-		return corrupt("no magic %q", magic)
-	}
-	if v := binary.BigEndian.Uint16(b[len(magic):]); v != version {
-		return fmt.Errorf("version %d of %q: %w", v, magic, base.ErrFormatVersion)
-	}
-	return nil
 }
 
 // appendFamily appends the 16 bytes that describe a family in both files.
@@ -184,7 +173,7 @@ func readImage(r io.Reader, size int64, v imageVisitor) (number, sum uint64, err
 	if err := ir.fill(h); err != nil {
 		return 0, 0, err
 	}
-	if err := checkMagic(h, imageMagic, imageVersion); err != nil {
+	if err := preamble.Check(h, imageMagic, imageVersion); err != nil {
 		return 0, 0, err
 	}
 	if len(h) < imageHeaderLen {

@@ -146,12 +146,8 @@ func TestDamageIsFound(t *testing.T) {
 			for bit := range 8 * len(c.good) {
 				b := bytes.Clone(c.good)
 				b[bit/8] ^= 1 << (bit % 8)
-				want := base.ErrCorrupt
-				if at := bit / 8; at == 8 || at == 9 {
-					want = base.ErrFormatVersion
-				}
-				if err := c.decode(b); !errors.Is(err, want) {
-					t.Fatalf("bit %d of byte %d flipped: %v, want %v", bit%8, bit/8, err, want)
+				if err := c.decode(b); !errors.Is(err, base.ErrCorrupt) {
+					t.Fatalf("bit %d of byte %d flipped: %v", bit%8, bit/8, err)
 				}
 			}
 		})

@@ -8,6 +8,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/keelstate/keelstate/engine"
+	"github.com/keelstate/keelstate/engine/internal/preamble"
 	"github.com/keelstate/keelstate/internal/base"
 )
 
@@ -53,7 +54,7 @@ func encodeManifest(m *manifest) []byte {
 
 func decodeManifest(b []byte) (*manifest, error) {
 	const doing = "decoding manifest"
-	if err := checkMagic(b, manifestMagic, manifestVersion); err != nil {
+	if err := preamble.Check(b, manifestMagic, manifestVersion); err != nil {
 		return nil, fmt.Errorf("%s: %w", doing, err)
 	}
 	if len(b) < manifestFixed+checksumLen || len(b) > maxManifestLen {

@@ -60,7 +60,7 @@ func TestVerifyFilesFindsAFlippedByteOfAnOpenStore(t *testing.T) {
 				t.Fatal(err)
 			}
 			err := s.VerifyFiles(pace)
-			if !errors.Is(err, base.ErrCorrupt) && !errors.Is(err, base.ErrFormatVersion) || !strings.Contains(err.Error(), filepath.Base(names[0])) {
+			if !errors.Is(err, base.ErrCorrupt) || !strings.Contains(err.Error(), filepath.Base(names[0])) {
 				t.Errorf("%s, byte %d of %d: %v", pattern, at, len(raw), err)
 			}
 			raw[at] ^= 4
