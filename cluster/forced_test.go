@@ -60,8 +60,8 @@ func (k *checkpointKit) terms() map[base.GroupID]uint64 {
 // B61: checkpoints, forced flushes and compactions of all shards at once, under
 // writes, return in time, hold up no write for long, and cost no leader his office.
 // A machine under load may lose one by itself: of three rounds one must be quiet.
+// It is not parallel, because its heartbeats would queue behind the goroutines of the other tests.
 func TestForcedFlushesAndCompactionsUnderWrites(t *testing.T) {
-	t.Parallel()
 	const shards, bound = 4, 20 * time.Second
 	k := newCheckpointKit(t, testcluster.Options{Engine: "rocks", Shards: shards})
 	top, err := k.Node(0).Topology(k.ctx(), 0)
