@@ -86,7 +86,8 @@ func (n *Node) awaitEmptyPeers(ctx context.Context, listed map[base.NodeID]strin
 		case <-time.After(emptyPeersPause):
 		case <-ctx.Done():
 			return &FoundReply{Phase: meta.PhaseFoundAdmit, Problem: "a majority of the listed nodes must confirm that they belong to no cluster; " +
-				"start them or correct their addresses: " + strings.Join(silent, "; ")}, nil
+				"start them or correct their addresses, which must be those of --raft-addr: " +
+				strings.Join(silent, "; ")}, nil
 		}
 	}
 }

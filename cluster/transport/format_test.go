@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"strings"
 	"testing"
 	"time"
 
@@ -206,6 +207,16 @@ func TestGoldenHello(t *testing.T) {
 			if err == nil || ((i == 4 || i == 5) && !errors.Is(err, base.ErrFormatVersion)) {
 				t.Fatalf("bit %d of byte %d: %v", bit, i, err)
 			}
+		}
+	}
+}
+
+func TestAWrongPortIsNotBlamedOnADisk(t *testing.T) {
+	for _, answer := range []string{"HTTP/1.1 400 Bad Request\r\n", "\x00\x00\x06\x04\x00\x00\x00\x00\x00"} {
+		_, err := readHello(strings.NewReader(answer))
+		wantIs(t, err, base.ErrCorrupt)
+		if text := err.Error(); !strings.Contains(text, "--raft-addr") || strings.Contains(text, "damaged") {
+			t.Errorf("%q gives: %s", answer, text)
 		}
 	}
 }

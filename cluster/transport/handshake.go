@@ -73,6 +73,15 @@ func (h hello) encode() []byte {
 	return putU32(b, crc32.Checksum(b, castagnoli))
 }
 
+// foreignProtocolError has the code of base.ErrCorrupt but not its text, which would blame a disk for a wrong port.
+type foreignProtocolError struct{}
+
+func (foreignProtocolError) Error() string {
+	return "the peer speaks another protocol; only nodes use a Raft port, and they reach each other at --raft-addr"
+}
+
+func (foreignProtocolError) Unwrap() error { return base.ErrCorrupt }
+
 // readHello reads one hello. A peer that speaks something else is told apart
 // from one that speaks another version.
 func readHello(r io.Reader) (hello, error) {
@@ -84,7 +93,7 @@ func readHello(r io.Reader) (hello, error) {
 		return hello{}, fmt.Errorf("the peer uses TLS and this node does not; set --certs-dir on all nodes or on none: %w", base.ErrIdentity)
 	}
 	if string(b[:4]) != helloMagic {
-		return hello{}, fmt.Errorf("reading the handshake's magic: %w", base.ErrCorrupt)
+		return hello{}, foreignProtocolError{}
 	}
 	if v := binary.LittleEndian.Uint16(b[4:]); v != helloVersion {
 		return hello{}, fmt.Errorf("reading a handshake of version %d: %w", v, base.ErrFormatVersion)
