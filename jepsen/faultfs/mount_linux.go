@@ -131,12 +131,12 @@ func (fs *FS) await() error {
 
 // unmount takes a mount away even if processes use it.
 func unmount(dir string) error {
-	err := unix.Unmount(dir, 0)
+	// Force ends the connection to the server, so that nobody hangs on it. Otherwise a copy of the mount in another
+	// mount namespace would keep the server running.
+	err := unix.Unmount(dir, unix.MNT_FORCE)
 	if err == nil || errors.Is(err, unix.EINVAL) {
 		return nil // EINVAL: not mounted any more
 	}
-	// Force ends the connection to the server, so that nobody hangs on it.
-	_ = unix.Unmount(dir, unix.MNT_FORCE)
 	if err = unix.Unmount(dir, unix.MNT_DETACH); err == nil || errors.Is(err, unix.EINVAL) {
 		return nil
 	}

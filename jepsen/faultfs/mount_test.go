@@ -426,6 +426,18 @@ func TestDescriptorsStayHere(t *testing.T) {
 	}
 }
 
+// A container that starts during a run gets a copy of every mount.
+func TestCloseDoesNotWaitForAnotherMountNamespace(t *testing.T) {
+	fs := mounted(t, Options{})
+	other := exec.Command("cat")
+	other.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
+	stdin, err := other.StdinPipe()
+	must(t, err)
+	must(t, other.Start())
+	closed := fs.Close()
+	must(t, errors.Join(closed, stdin.Close(), other.Wait()))
+}
+
 // A sweep by somebody who may not signal the server takes it for alive.
 func TestSweepOfAnotherUser(t *testing.T) {
 	mounted(t, Options{}) // or there are no rights for this test
