@@ -13,21 +13,31 @@ import (
 // Setup names the folder of Flink's distribution, the backend's jar and the jar of flink/chaos.
 type Setup struct{ Home, BackendJar, JobJar string }
 
-// Find fills the empty paths from the checkout around the executable or the working directory, and makes all of them
-// absolute. Its error names everything that is missing, Java included.
+// Find fills the empty paths from the checkout around the executable or the working directory, or else from the
+// executable's package, and makes all of them absolute. Its error names everything that is missing, Java included.
 func Find(given Setup) (Setup, error) {
-	root, problems := checkout(), []error{checkJava()}
+	executable, _ := os.Executable() // an empty path is not searched
+	return find(given, executable)
+}
+
+func find(given Setup, executable string) (Setup, error) {
+	root, problems := checkout(executable), []error{checkJava()}
 	for _, part := range []struct {
-		path                              *string
-		what, usual, inside, target, flag string
+		path                                        *string
+		what, usual, packaged, inside, target, flag string
 	}{
-		{&given.Home, "Flink's distribution", ".deps/flink", "lib", "flink-tools", "flink-home"},
-		{&given.BackendJar, "the backend's jar", "flink/backend/target/keelstate-flink-2.2.jar", "", "flink-jar",
-			"flink-jar"},
-		{&given.JobJar, "the job's jar", "flink/chaos/target/chaos.jar", "", "flink-jar", "flink-job-jar"},
+		{&given.Home, "Flink's distribution", ".deps/flink", "", "lib", "flink-tools", "flink-home"},
+		{&given.BackendJar, "the backend's jar", "flink/backend/target/keelstate-flink-2.2.jar",
+			"flink/keelstate-flink-2.2.jar", "", "flink-jar", "flink-jar"},
+		{&given.JobJar, "the job's jar", "flink/chaos/target/chaos.jar", "jepsen/chaos.jar", "", "flink-jar",
+			"flink-job-jar"},
 	} {
 		if *part.path == "" {
 			*part.path = filepath.Join(root, part.usual)
+			packaged := filepath.Join(filepath.Dir(executable), "../share/keelstate", part.packaged)
+			if part.packaged != "" && !exists(*part.path) && exists(packaged) {
+				*part.path = packaged
+			}
 		}
 		var err error
 		if *part.path, err = filepath.Abs(*part.path); err == nil {
@@ -41,13 +51,17 @@ func Find(given Setup) (Setup, error) {
 	return given, errors.Join(problems...)
 }
 
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}
+
 // checkout returns the working directory if it finds none.
-func checkout() string {
-	executable, _ := os.Executable() // an empty path is not searched
+func checkout(executable string) string {
 	working, _ := os.Getwd()
 	for _, dir := range []string{executable, working} {
 		for ; filepath.IsAbs(dir) && dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
-			if _, err := os.Stat(filepath.Join(dir, "flink/chaos/pom.xml")); err == nil {
+			if exists(filepath.Join(dir, "flink/chaos/pom.xml")) {
 				return dir
 			}
 		}

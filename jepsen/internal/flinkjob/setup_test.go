@@ -41,6 +41,20 @@ func TestFindFillsEmptyPathsFromTheCheckout(t *testing.T) {
 	}
 }
 
+func TestFindTakesTheJarsOfItsPackage(t *testing.T) {
+	prefix := t.TempDir()
+	want := Setup{prefix + "/flink", prefix + "/share/keelstate/flink/keelstate-flink-2.2.jar",
+		prefix + "/share/keelstate/jepsen/chaos.jar"}
+	for _, path := range []string{want.Home + "/lib/a", want.BackendJar, want.JobJar} {
+		write(t, path, "")
+	}
+	t.Chdir(t.TempDir())
+	useJava(t, `echo 'openjdk version "21.0.1"' >&2`)
+	if got, err := find(Setup{Home: want.Home}, prefix+"/bin/keelstate-jepsen"); err != nil || got != want {
+		t.Fatalf("got %+v, %v, want %+v", got, err, want)
+	}
+}
+
 func TestFindNamesAllThatIsMissing(t *testing.T) {
 	t.Chdir(t.TempDir())
 	t.Setenv("PATH", "")
