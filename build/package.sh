@@ -50,7 +50,7 @@ add_files() {
     done
     build/manpages.sh "$tree/bin" "$share/man/man1" "$version"
     build/licenses.sh "$tree/bin" "$share/doc/keelstate/licenses"
-    cp -R README.md CHANGELOG.md LICENSE docs "$share/doc/keelstate/"
+    build/manual.sh "$share/doc/keelstate"
     install -D -m 644 -t "$share/keelstate" deploy/systemd/node.yaml
     install -D -m 644 -t "$share/keelstate/monitoring" deploy/monitoring/alerts.yml deploy/monitoring/dashboard.json
     install -D -m 644 -t "$share/keelstate/flights" examples/flights/testdata/*.csv examples/flights/testdata/PROVENANCE.md
