@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -272,4 +273,18 @@ func TestEveryCommandHasHelp(t *testing.T) {
 		}
 	}
 	walk(a.command())
+}
+
+func TestTheSummaryShowsWhatARunLeftOut(t *testing.T) {
+	dir := folder(t, 0, check.Pass)
+	r, err := report.LoadRun(dir)
+	must(t, err)
+	r.Missing, r.Untried = []string{"the workload flink: no Java"}, []string{"merge", "move"}
+	must(t, r.Save(dir))
+	if _, out, _ := command(t, "report", dir); !regexp.MustCompile(`(?m)^OMITTED +3$`).MatchString(out) {
+		t.Errorf("the summary is\n%s", out)
+	}
+	if _, out, _ := command(t, "report", dir, "-o", "jsonl"); !strings.Contains(out, `"untried":["merge","move"]`) {
+		t.Errorf("the JSON is %s", out)
+	}
 }

@@ -25,7 +25,9 @@ func runRecord(dir string, r *report.Run) record {
 		{Name: "minutes", Value: math.Round(time.Duration(r.ElapsedNs).Minutes()*10) / 10}, {Name: "episodes", Value: t.Episodes},
 		{Name: "operations", Value: t.Operations}, {Name: "ok", Value: t.OK}, {Name: "failed", Value: t.Failed}, {Name: "unknown", Value: t.Unknown},
 		{Name: "injections", Value: t.Injections}, {Name: "faults", Value: t.Faults}, {Name: "skipped", Value: t.Skipped, Wide: true},
-		{Name: "missing", Value: cliout.Phrases(r.Missing), Wide: true}, {Name: "repeat", Value: r.Repeat},
+		{Name: "omitted", Value: len(r.Missing) + len(r.Untried)},
+		{Name: "missing", Value: cliout.Phrases(r.Missing), Wide: true},
+		{Name: "untried", Value: cliout.Phrases(r.Untried), Wide: true}, {Name: "repeat", Value: r.Repeat},
 	}
 }
 

@@ -316,6 +316,7 @@ func TestPage(t *testing.T) {
 	run, err := LoadRun(dir)
 	must(t, err)
 	must(t, Pack(dir, &run.Episodes[0]))
+	run.Untried = []string{"merge", "move"}
 	must(t, run.Save(dir))
 	if h, err := LoadHistory(dir, &run.Episodes[0]); err != nil || len(h.Ops) != 50 || !h.Complete {
 		t.Fatalf("the packed history: %v", err)
@@ -329,6 +330,9 @@ func TestPage(t *testing.T) {
 		if !strings.Contains(page, want) {
 			t.Errorf("the page has no %q", want)
 		}
+	}
+	if !strings.Contains(page, "<th>never tried</th><td>merge, move</td>") {
+		t.Error("the page does not say what the run has not tried")
 	}
 	for _, bad := range []string{"http:", "https:", "<script", "src=", "<b>3", "NaN", "ZgotmplZ"} {
 		if strings.Contains(page, bad) {

@@ -47,11 +47,22 @@ const (
 // only the run could see. Every episode has them.
 var Looked = []string{"hashes", "liveness", "final reads", "deaths", "logs"}
 
+// A run with checkpoints whose option StoreFaultsOption is "false" has no fault of the object store. Its episodes have
+// the result CheckpointReads in place of "without the store".
+const (
+	StoreFaultsOption = "store-faults"
+	CheckpointReads   = "checkpoint reads"
+)
+
 // Looked are those that each episode of this run has: by its options there are more.
 func (r *Run) Looked() []string {
 	looked := slices.Clone(Looked)
 	if r.Options["checkpoints"] == "true" {
-		looked = append(looked, "checkpoints", "without the store", "restore")
+		beside := "without the store"
+		if r.Options[StoreFaultsOption] == "false" {
+			beside = CheckpointReads
+		}
+		looked = append(looked, "checkpoints", beside, "restore")
 	}
 	if r.Options["rollback"] == "true" {
 		looked = append(looked, "rollback")
@@ -92,7 +103,9 @@ type Run struct {
 	Damage    map[string][]string        `json:"damage,omitempty"`
 	Handovers map[string]json.RawMessage `json:"handovers,omitempty"`
 	// Missing lists the faults that could not be injected here, and why.
-	Missing  []string  `json:"missing,omitempty"`
+	Missing []string `json:"missing,omitempty"`
+	// Untried lists the faults and checks that were chosen and possible, and never ran.
+	Untried  []string  `json:"untried,omitempty"`
 	Episodes []Episode `json:"episodes,omitempty"`
 	// ElapsedNs is how long the run took.
 	ElapsedNs int64 `json:"elapsed_ns"`

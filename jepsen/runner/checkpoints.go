@@ -94,6 +94,8 @@ type storeWatch struct {
 	// whole and unsound tell of the checkpoints that were read beside the faults.
 	whole   int
 	unsound string
+	// spared says that the run has no fault of the store, so that only the readings have a verdict.
+	spared bool
 }
 
 // watched is a fault that a watch knows of, from before it is injected until it is
@@ -214,7 +216,10 @@ func (w *storeWatch) result(ops []history.Op) check.Result {
 	longest := time.Duration(w.longest).Round(time.Millisecond)
 	res := check.Result{Name: "without the store", Verdict: check.Pass,
 		Text: fmt.Sprintf("while only the object store was at fault a write was acknowledged every %s at the latest; a checkpoint was read whole %d times beside the faults", longest, w.whole)}
-	if w.longest == 0 {
+	if w.spared {
+		res.Name = report.CheckpointReads
+		res.Text = fmt.Sprintf("a checkpoint was read whole %d times beside the faults", w.whole)
+	} else if w.longest == 0 {
 		res.Text = fmt.Sprintf("the object store was never at fault alone, so writes were not timed; "+
 			"a checkpoint was read whole %d times beside the faults", w.whole)
 	}

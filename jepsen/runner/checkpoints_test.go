@@ -277,7 +277,11 @@ func TestCrashCheckpoints(t *testing.T) {
 			t.Logf("the end of the log of %s:\n%s", n, b[max(0, len(b)-3000):])
 		}
 	}
-	for _, name := range []string{"checkpoints", "without the store", "restore", "rollback"} {
+	beside := "without the store"
+	if o.StoreBinary == "" {
+		beside = report.CheckpointReads
+	}
+	for _, name := range []string{"checkpoints", beside, "restore", "rollback"} {
 		if i := slices.IndexFunc(rep.Episodes[0].Results, func(r check.Result) bool { return r.Name == name }); i < 0 {
 			t.Errorf("nobody looked at %s", name)
 		} else {

@@ -68,7 +68,7 @@ type episode struct {
 func (r *run) episode(ctx context.Context, n int) (*report.Episode, error) {
 	e := &episode{run: r, Episode: &report.Episode{Number: n}}
 	if r.Checkpoints {
-		e.watch = &storeWatch{now: r.now, limit: withoutStoreLimit, pause: r.pace().verify}
+		e.watch = &storeWatch{now: r.now, limit: withoutStoreLimit, pause: r.pace().verify, spared: !r.hurtsStore()}
 	}
 	e.Seed, e.style = r.derive(n)
 	e.Style, e.History = e.style.name, filepath.Join(report.EpisodesDir, fmt.Sprintf("%05d.jsonl", n))
@@ -315,6 +315,7 @@ func (e *episode) count(records []nemesis.Record) {
 		}
 	}
 	e.hits.add(records)
+	e.tried.addFaults(records)
 }
 
 // breathe gives a cluster that has served nobody for breathAfter up to breathFor
@@ -379,6 +380,7 @@ func (e *episode) judge(ctx context.Context) error {
 	}
 	if e.watch != nil {
 		e.Results = append(e.Results, e.watch.result(h.Ops))
+		e.tried.addChecks(e.watch)
 	}
 	if e.restored != nil {
 		e.Results = append(append(e.Results, e.restored.judge(h.Ops, e.finalNs)), e.restored.looks...)

@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -43,7 +44,8 @@ type run struct {
 	earlier  earlier
 	deaths   int // that episodes have judged
 	// hits are the faults of the running episode, and damage of those before.
-	hits hits
+	hits  hits
+	tried tried
 }
 
 // Run runs episodes until the time is over, one fails, or ctx ends. Its error
@@ -170,8 +172,7 @@ func (r *run) chooseFaults() error {
 	if err := r.carryOn(); err != nil {
 		return err
 	}
-	all, missing := nemesis.Catalogue(r.env)
-	r.report.Missing = append(r.report.Missing, missing...)
+	all, _ := nemesis.Catalogue(r.env)
 	r.report.Victims = r.env.Victims()
 	r.report.Net = string(host.NetNamespaces)
 	if r.fleet.Net == nil {
@@ -212,6 +213,9 @@ func (r *run) chooseFaults() error {
 		return usage("no fault is left")
 	}
 	r.faults = chosen
+	if r.Checkpoints {
+		r.report.Options[report.StoreFaultsOption] = strconv.FormatBool(r.hurtsStore())
+	}
 	r.placeInZones()
 	return nil
 }
@@ -328,6 +332,7 @@ func (r *run) episodes(ctx context.Context) error {
 		if r.report.Done && r.CheckGrowth && e.Verdict != check.Fail {
 			judgeGrowth(r.report.Episodes)
 		}
+		r.report.Untried = r.untried()
 		r.report.Judge()
 		if err := r.report.Save(r.Dir); err != nil {
 			return err
