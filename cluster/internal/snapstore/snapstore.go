@@ -16,7 +16,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -64,6 +63,8 @@ type Store struct {
 		busy map[string]int
 		// sentAs has, by snapshot, the checksum of its manifest with all files hashed.
 		sentAs map[string]string
+		// lastMs is the largest time in an id so far.
+		lastMs int64
 	}
 }
 
@@ -101,6 +102,9 @@ func Open(dir string, logger *slog.Logger, remove func(path string) error) (*Sto
 	// What a crash left unfinished under a temporary name was never visible; of
 	// what was being fetched the newest is kept, to be resumed.
 	if err := datadir.RemoveExcept(s.snapshots(), remove, func(name string) bool { return !strings.HasPrefix(name, "tmp-") }); err != nil {
+		return nil, fmt.Errorf("opening snapshot store: %w", err)
+	}
+	if err := s.recallIDs(); err != nil {
 		return nil, fmt.Errorf("opening snapshot store: %w", err)
 	}
 	newest, err := newestFetch(s.Incoming())
@@ -146,7 +150,7 @@ func (s *Store) Create(version raft.SnapshotVersion, index, term uint64, configu
 		return nil, fmt.Errorf("creating snapshot of version %d: %w", version, base.ErrUnsupported)
 	}
 	meta := &raft.SnapshotMeta{
-		Version: version, ID: fmt.Sprintf("%016x-%016x-%d", term, index, time.Now().UnixMilli()),
+		Version: version, ID: s.newID(term, index),
 		Index: index, Term: term, Configuration: configuration, ConfigurationIndex: configurationIndex,
 	}
 	return &snapSink{store: s, meta: meta}, nil

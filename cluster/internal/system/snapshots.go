@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -85,6 +86,11 @@ func leftovers(dir string) (paths []string, _ error) {
 
 // Create implements raft.SnapshotStore.
 func (s *systemSnapshots) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration, configuration uint64, t raft.Transport) (raft.SnapshotSink, error) {
+	// raft names a snapshot by its term, index and millisecond, and fails if that name is taken.
+	name := fmt.Sprintf("%d-%d-%d", term, index, time.Now().UnixMilli())
+	if _, err := os.Stat(filepath.Join(s.dir, name)); err == nil {
+		time.Sleep(time.Millisecond)
+	}
 	sink, err := s.FileSnapshotStore.Create(version, index, term, c, configuration, t)
 	if err != nil {
 		return nil, err

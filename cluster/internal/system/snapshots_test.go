@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"testing/synctest"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -54,4 +55,20 @@ func TestWhatACrashLeftOfSnapshotsGoesWithTheNextOne(t *testing.T) {
 	expect(dir, "10", "11")
 	expect(s.dir, whole.ID(), next.ID(), running.ID()+".tmp")
 	check(running.Close())
+}
+
+func TestTwoSnapshotsOfAnIndexFitInOneMillisecond(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		s, err := openSystemSnapshots(dir, filepath.Join(dir, "1"), hclog.NewNullLogger())
+		for i := 0; i < 3 && err == nil; i++ {
+			var sink raft.SnapshotSink
+			if sink, err = s.Create(1, 7, 1, raft.Configuration{}, 1, nil); err == nil {
+				err = sink.Close()
+			}
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	})
 }
