@@ -127,7 +127,8 @@ func TestRedirectsAndLanesGoWithoutBudget(t *testing.T) {
 // Open writes go to a new leader as soon as the topology names it, whether they
 // wait for another attempt or for a node that has fallen silent.
 func TestNewLeaderWakesLanes(t *testing.T) {
-	for name, atFirst := range map[string]deed{"paused": {Refuse: base.ErrNotReady}, "in flight": {}} {
+	// The refusal must be one that takes the whole backoff. That of a shard that is not ready is soon repeated.
+	for name, atFirst := range map[string]deed{"paused": {Refuse: base.ErrOverloaded}, "in flight": {}} {
 		t.Run(name, func(t *testing.T) {
 			f := newFake(t, 2)
 			c := f.client(WithBackoff(time.Hour, time.Hour), WithAttemptTimeout(time.Hour))
