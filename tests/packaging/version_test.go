@@ -109,6 +109,7 @@ func TestPlainGoBuildReportsTheVersionAndTheCommit(t *testing.T) {
 	source, want := built(t, "clone"), " v"+declaredVersion(t)+"+git"
 	t.Chdir(t.TempDir())
 	run(t, "git", "clone", "--quiet", "--no-tags", source, ".")
-	run(t, "env", "CGO_ENABLED=0", "go", "build", "-trimpath", "-o", "bin/", "./cmd/keelctl")
+	// auto is Go's default, which a machine's GOFLAGS may have changed.
+	run(t, "env", "CGO_ENABLED=0", "go", "build", "-buildvcs=auto", "-trimpath", "-o", "bin/", "./cmd/keelctl")
 	contains(t, run(t, "bin/keelctl", "--version"), want, "."+run(t, "git", "rev-parse", "HEAD")[:12]+"\n")
 }
