@@ -57,25 +57,12 @@ func (k *checkpointKit) terms() map[base.GroupID]uint64 {
 	return out
 }
 
-// longestPause measures, until ctx ends, how long a goroutine that takes no lock must wait for a processor.
-func longestPause(ctx context.Context) (longest time.Duration) {
-	ticker := time.NewTicker(5 * time.Millisecond)
-	defer ticker.Stop()
-	for ctx.Err() == nil {
-		start := time.Now()
-		<-ticker.C
-		longest = max(longest, time.Since(start))
-	}
-	return longest
-}
-
 // B61: checkpoints, forced flushes and compactions of all shards at once, under
 // writes, return in time, hold up no write for long, and cost no leader his office.
 // A machine under load may lose one by itself: of three rounds one must be quiet.
-// A round in which the whole process paused for half a lease says nothing about the node, and is repeated.
-// The test is not parallel, because the goroutines of other tests would add such pauses.
+// It is not parallel, so that its heartbeats do not compete with the goroutines of other tests.
 func TestForcedFlushesAndCompactionsUnderWrites(t *testing.T) {
-	const shards, bound, halfLease, mostRounds = 4, 20 * time.Second, 75 * time.Millisecond, 20
+	const shards, bound = 4, 20 * time.Second
 	k := newCheckpointKit(t, testcluster.Options{Engine: "rocks", Shards: shards})
 	top, err := k.Node(0).Topology(k.ctx(), 0)
 	if err != nil {
@@ -91,12 +78,10 @@ func TestForcedFlushesAndCompactionsUnderWrites(t *testing.T) {
 		}
 	}
 	quiet := false
-	for round, counted := 0, 0; round < mostRounds && counted < 3 && !quiet; round++ {
+	for round := 0; round < 3 && !quiet; round++ {
 		before := k.terms()
 		writing, stop := context.WithCancel(context.Background())
 		var writers, callers sync.WaitGroup
-		var paused time.Duration
-		writers.Go(func() { paused = longestPause(writing) })
 		for _, s := range top.Shards {
 			writers.Go(func() {
 				if n, longest := k.forcedWriter(writing, s.ID, keys[s.ID]); n == 0 || longest > bound {
@@ -130,10 +115,6 @@ func TestForcedFlushesAndCompactionsUnderWrites(t *testing.T) {
 		callers.Wait()
 		stop()
 		writers.Wait()
-		t.Logf("round %d: the process paused for up to %s", round, paused)
-		if paused < halfLease {
-			counted++
-		}
 		after := k.terms()
 		quiet = true
 		for g, term := range before {
