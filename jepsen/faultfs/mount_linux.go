@@ -161,13 +161,22 @@ func Sweep() ([]string, error) {
 			continue
 		}
 		dir := strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace(fields[1])
-		if err := unmount(dir); err != nil { // by force: somebody may hang on it
+		if err := abandon(dir); err != nil {
 			failed = errors.Join(failed, err)
 			continue
 		}
 		swept = append(swept, dir)
 	}
 	return swept, failed
+}
+
+// abandon takes away the mount of a server that seems dead. It uses force only if somebody hangs on the mount, because
+// the server may live in another PID namespace, and force would end its connection for every copy of the mount.
+func abandon(dir string) error {
+	if unix.Unmount(dir, 0) == nil {
+		return nil
+	}
+	return unmount(dir)
 }
 
 // lives says whether a process exists, also one of another user's.

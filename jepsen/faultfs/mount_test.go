@@ -438,6 +438,18 @@ func TestCloseDoesNotWaitForAnotherMountNamespace(t *testing.T) {
 	must(t, errors.Join(closed, stdin.Close(), other.Wait()))
 }
 
+// A harness in a container sees copies of the mounts of a run outside it, but not that run's process.
+func TestSweepingACopyLeavesTheServer(t *testing.T) {
+	fs := mounted(t, Options{})
+	copied := t.TempDir()
+	must(t, unix.Mount(fs.Mountpoint(), copied, "", unix.MS_BIND, ""))
+	must(t, abandon(copied))
+	must(t, os.WriteFile(filepath.Join(fs.Mountpoint(), "file"), []byte("data"), 0o644))
+	if _, err := os.Stat(filepath.Join(copied, "file")); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("the copy is still mounted: %v", err)
+	}
+}
+
 // A sweep by somebody who may not signal the server takes it for alive.
 func TestSweepOfAnotherUser(t *testing.T) {
 	mounted(t, Options{}) // or there are no rights for this test
