@@ -70,10 +70,7 @@ func newConfigured(t testing.TB, o Options, configure func(*node.Options)) *Clus
 	c := &Cluster{t: t, servers: make([]*serving, o.Nodes)}
 	listeners := make([]net.Listener, o.Nodes)
 	for i := range listeners { // held until served, so that nobody takes the port
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatalf("listening: %v", err)
-		}
+		l := listen(t)
 		listeners[i] = l
 		c.addresses = append(c.addresses, l.Addr().String())
 	}
@@ -197,10 +194,7 @@ func (c *Cluster) Start(i int) {
 // after a node-add operation.
 func (c *Cluster) Add(zone string) int {
 	c.t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		c.t.Fatalf("listening: %v", err)
-	}
+	l := listen(c.t)
 	c.mu.Lock()
 	c.addresses, c.servers = append(c.addresses, l.Addr().String()), append(c.servers, nil)
 	c.mu.Unlock()
