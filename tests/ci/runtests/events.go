@@ -2,7 +2,6 @@ package main
 
 import (
 	"bufio"
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -85,25 +84,14 @@ func (t *tally) add(u tally) {
 	t.Tests = append(t.Tests, u.Tests...)
 }
 
-// maxOutput bounds the output kept per test, in bytes; the middle is dropped.
-const maxOutput = 64 << 10
-
 // testState follows one test of one package, or a package itself (name "").
 type testState struct {
-	output   bytes.Buffer
+	output   excerpt
 	result   string // "", pass, fail or skip
 	hasChild bool
 	failed   bool // itself or a subtest
 	subFails bool // a subtest failed
 	started  bool // false for what only precedes a slash in a subtest's name
-}
-
-func (s *testState) write(text string) {
-	if s.output.Len() < maxOutput {
-		s.output.WriteString(text)
-	} else if s.output.Len() < maxOutput+len(text) {
-		s.output.WriteString("... (cut)\n")
-	}
 }
 
 // collector turns events into a tally. Not safe for concurrent use.
@@ -181,7 +169,7 @@ func (c *collector) handle(e event) {
 			c.state(e.Package, p).hasChild = true
 		}
 	case "output":
-		c.state(e.Package, e.Test).write(e.Output)
+		c.state(e.Package, e.Test).output.add(e.Output)
 		c.noteCrash(e)
 	case "pass", "fail", "skip":
 		// The time of a parent includes its subtests' wait for their turn.
@@ -201,7 +189,7 @@ func (c *collector) noteCrash(e event) {
 		c.crashes[e.Package] = &testState{}
 	}
 	if crash := c.crashes[e.Package]; crash != nil {
-		crash.write(e.Output)
+		crash.output.add(e.Output)
 	}
 }
 
@@ -239,7 +227,7 @@ func (c *collector) finishPackage(e event) {
 		names = append(names, name)
 		if s.result == "" && s.started && e.Action == "fail" {
 			s.result = "fail"
-			s.write("(was still running when its package ended)\n")
+			s.output.add("(was still running when its package ended)\n")
 		}
 		if s.result == "fail" {
 			for p := parent(name); p != ""; p = parent(p) {
@@ -268,7 +256,7 @@ func showParents(tests map[string]*testState, name string) {
 		return
 	}
 	for p := parent(name); p != ""; p = parent(p) {
-		s.output.WriteString(tests[p].output.String())
+		s.output.add(tests[p].output.String())
 	}
 }
 
@@ -306,7 +294,7 @@ func (c *collector) unfinished(why string) {
 	}
 	sort.Strings(pkgs)
 	for _, pkg := range pkgs {
-		c.state(pkg, "").write("(" + why + ")\n")
+		c.state(pkg, "").output.add("(" + why + ")\n")
 		c.finishPackage(event{Action: "fail", Package: pkg})
 	}
 }

@@ -305,13 +305,19 @@ func TestChoose(t *testing.T) {
 
 func TestLongOutputIsCut(t *testing.T) {
 	c := newCollector("unit")
+	c.handle(event{Action: "output", Package: "p", Test: "T", Output: "the first line\n"})
 	for range 10 {
 		c.handle(event{Action: "output", Package: "p", Test: "T", Output: strings.Repeat("x", maxOutput/4)})
 	}
+	c.handle(event{Action: "output", Package: "p", Test: "T", Output: "the assertion\n"})
 	c.handle(event{Action: "fail", Package: "p", Test: "T"})
 	c.handle(event{Action: "fail", Package: "p"})
 	if n := len(c.total.Failed[0].Detail); n > 2*maxOutput {
 		t.Errorf("%d bytes of output are kept", n)
+	}
+	got := strings.ReplaceAll(c.total.Failed[0].Detail, "x", "")
+	if got != "the first line\n\n... (cut)\nthe assertion\n" {
+		t.Errorf("beside the filler, it keeps %q", got)
 	}
 	if got := tail(strings.Repeat("x", 2*maxOutput)); len(got) > maxOutput+20 {
 		t.Errorf("tail keeps %d bytes", len(got))
