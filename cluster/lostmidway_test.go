@@ -118,17 +118,27 @@ func (m *midway) awaitEpoch(node int, shard base.GroupID, epoch base.Epoch) {
 // stallMove leaves a move from n1 to a new node with its learner in the shard's record.
 func (m *midway) stallMove(shard base.GroupID) (operation uint64) {
 	m.t.Helper()
-	return m.stall(shard, cluster.RescaleRequest{Kind: meta.OperationMove, Shard: shard, From: "n1", Node: "n4"})
+	operation, _ = m.stall(cluster.RescaleRequest{Kind: meta.OperationMove, Shard: shard, From: "n1", Node: "n4"})
+	return operation
 }
 
-func (m *midway) stall(shard base.GroupID, req cluster.RescaleRequest) (operation uint64) {
+// stall returns the shard whose move is stuck. An operation with several moves passes over a shard that is in an
+// election, so this need not be the first.
+func (m *midway) stall(req cluster.RescaleRequest) (operation uint64, stuck cluster.ShardInfo) {
 	m.t.Helper()
 	added := m.Add("")
 	m.reshape(nodeChange(meta.OperationAdd, added))
 	m.noError(os.WriteFile(filepath.Join(m.Dir(added), "groups"), nil, 0o600)) // it cannot create replicas
 	operation = m.begin(req)
-	eventually(m.t, "the shard has a learner", func() bool { return len(m.topology().Shards[shard-1].Replicas) == 4 })
-	return operation
+	eventually(m.t, "a shard has a learner", func() bool {
+		for _, stuck = range m.topology().Shards {
+			if len(stuck.Replicas) == 4 {
+				return true
+			}
+		}
+		return false
+	})
+	return operation, stuck
 }
 
 // recoverOnN1 loses all other nodes, and checks that the result can be reshaped again.
@@ -184,7 +194,7 @@ func TestRecoveryInTheMiddleOfAnOperation(t *testing.T) {
 			})
 		},
 		"move away from the survivor": func(m *midway) { m.stallMove(2) },
-		"replication being raised":    func(m *midway) { m.stall(1, setReplication(4)) },
+		"replication being raised":    func(m *midway) { m.stall(setReplication(4)) },
 		"replication being lowered": func(m *midway) {
 			m.interrupt(setReplication(1), meta.PhaseMove, m.mute(system, 0, 1, 2))
 		},
@@ -324,9 +334,14 @@ func TestHealthyShardInTheMiddleOfAMoveKeepsItsGroup(t *testing.T) {
 func TestDrainContinuesWhenAShardLosesItsQuorumDuringItsMove(t *testing.T) {
 	t.Parallel()
 	m := newMidway(t, testcluster.Options{Nodes: 5, Shards: 5})
-	drain := m.stall(1, nodeChange(meta.OperationDrain, 0))
-	m.Stop(1)
-	m.Stop(2)
+	drain, stuck := m.stall(nodeChange(meta.OperationDrain, 0))
+	var others []int
+	for i := 1; i < 5; i++ {
+		if slices.ContainsFunc(stuck.Replicas, func(r cluster.ReplicaInfo) bool { return r.Node == testcluster.ID(i) }) {
+			others = append(others, i)
+			m.Stop(i)
+		}
+	}
 	m.noError(os.Remove(filepath.Join(m.Dir(5), "groups")))
 	m.awaitOperation(drain, meta.PhaseMove, "recover --lost")
 	onFirstNode := func() (shards []base.GroupID) {
@@ -337,9 +352,12 @@ func TestDrainContinuesWhenAShardLosesItsQuorumDuringItsMove(t *testing.T) {
 		}
 		return shards
 	}
-	eventually(t, "the other shards have left the node", func() bool { return slices.Equal(onFirstNode(), []base.GroupID{1}) })
-	m.Start(1)
-	m.Start(2)
+	eventually(t, "the other shards have left the node", func() bool {
+		return slices.Equal(onFirstNode(), []base.GroupID{stuck.ID})
+	})
+	for _, i := range others {
+		m.Start(i)
+	}
 	m.awaitOperation(drain, meta.PhaseDone, "")
 	m.awaitReplicas(3)
 	m.wantAll(1)
