@@ -295,6 +295,24 @@ func (f *Fleet) Close() error {
 // Sweep removes what harnesses that no longer live left on the machine, and says
 // what (HO2).
 func Sweep() (swept []string, err error) {
+	defer lockSweeps()()
+	return sweepAll()
+}
+
+// lockSweeps makes the harnesses of a machine sweep in turn, so that one of them removes and reports all that a dead
+// one left. A harness that may not open the lock's file sweeps without it.
+func lockSweeps() (unlock func()) {
+	f, err := os.OpenFile("/run/keelj-sweep.lock", os.O_CREATE|os.O_RDONLY, 0o600)
+	if err != nil {
+		return func() {}
+	}
+	for errors.Is(syscall.Flock(int(f.Fd()), syscall.LOCK_EX), syscall.EINTR) {
+		continue
+	}
+	return func() { _ = f.Close() }
+}
+
+func sweepAll() (swept []string, err error) {
 	for _, sweep := range []func() ([]string, error){sweepMounts, sweepNetwork, sweepGroups} {
 		s, e := sweep()
 		swept, err = append(swept, s...), errors.Join(err, e)

@@ -278,6 +278,7 @@ func TestSweep(t *testing.T) {
 	told := filepath.Join(t.TempDir(), "told")
 	cmd := exec.Command(self, "-test.run=^TestSweep$")
 	cmd.Env = append(os.Environ(), "KEELJ_TEST_ORPHAN="+told)
+	defer lockSweeps()()           // or the harness of another test may sweep first
 	out, _ := cmd.CombinedOutput() // it kills itself
 	b, err := os.ReadFile(told)
 	if err != nil {
@@ -291,7 +292,7 @@ func TestSweep(t *testing.T) {
 	must(t, await(patience, "its node is dead", func() bool { return syscall.Kill(pid, 0) != nil }))
 	var swept []string
 	must(t, await(patience, "all is swept", func() bool {
-		more, err := Sweep()
+		more, err := sweepAll()
 		swept = append(swept, more...)
 		return err == nil
 	}))
