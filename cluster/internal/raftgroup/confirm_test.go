@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -54,6 +55,10 @@ func (p *fakePoller) take() map[base.NodeID]bool {
 // slow, gone or of a newer term costs one round at most: the others are asked,
 // and it is not asked first again.
 func TestConfirmationAsksWhoIsNeeded(t *testing.T) {
+	synctest.Test(t, confirmationAsksWhoIsNeeded) // in real time, a busy machine makes any voter slow
+}
+
+func confirmationAsksWhoIsNeeded(t *testing.T) {
 	const own = 3
 	p := &fakePoller{term: map[base.NodeID]uint64{}, hangs: map[base.NodeID]bool{}}
 	var voters []raft.Server
@@ -69,7 +74,7 @@ func TestConfirmationAsksWhoIsNeeded(t *testing.T) {
 			t.Fatalf("%d granted, want %d", got, granted)
 		}
 		// Where a quorum is reached without the last, its question is under way.
-		waitFor(t, func() bool { p.mu.Lock(); defer p.mu.Unlock(); return len(p.asked) >= asked })
+		synctest.Wait()
 		who := p.take()
 		if len(who) != asked || who["n0"] {
 			t.Fatalf("%v were asked, want %d", who, asked)
