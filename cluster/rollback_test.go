@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster"
 	"github.com/keelstate/keelstate/engine/state"
@@ -492,8 +494,10 @@ func TestRollbackIsPlannedAndRefused(t *testing.T) {
 func TestRollbackIsLeftToWhoIsPrepared(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		var away atomic.Bool
+		metrics := prometheus.NewRegistry()
 		k := newRollingKit(t, testcluster.Options{Engine: "mem", Configure: func(i int, o *cluster.Options) {
 			if i == 2 {
+				o.Registerer = metrics
 				o.Objects = fault.Wrap(o.Objects, func(fault.Op, string) fault.Fault {
 					if away.Load() {
 						return fault.Fault{Err: fault.Trouble("away")}
@@ -506,7 +510,7 @@ func TestRollbackIsLeftToWhoIsPrepared(t *testing.T) {
 		n := k.checkpoint()
 		k.more()
 		away.Store(true)
-		was, handed := k.top.Incarnation, 0
+		was, handed, snapshots := k.top.Incarnation, 0, installed(t, metrics)
 		info, err := k.back(0, n, func(i *cluster.RollbackInfo) {
 			if i.Phase != meta.PhaseRollbackFence || handed > 0 {
 				return
@@ -530,9 +534,11 @@ func TestRollbackIsLeftToWhoIsPrepared(t *testing.T) {
 		k.holds(n)
 		k.more()
 		k.agree()
+		// It gets a peer's snapshot under a new id, or under its own if the leader's log was cut before it got the
+		// rollback's entry.
 		k.Eventually("the third node is rebuilt", func() error {
-			if k.generation(2) < 2 {
-				return fmt.Errorf("generation %d", k.generation(2))
+			if installed(t, metrics) == snapshots {
+				return fmt.Errorf("generation %d has installed no snapshot", k.generation(2))
 			}
 			return nil
 		})
