@@ -10,7 +10,7 @@ import (
 func TestThePortOfAStoppedNodeStaysReserved(t *testing.T) {
 	t.Parallel()
 	stopped, other := listen(t), listen(t)
-	defer other.Close()
+	defer func() { _ = other.Close() }()
 	if err := stopped.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -22,5 +22,5 @@ func TestThePortOfAStoppedNodeStaysReserved(t *testing.T) {
 	if err != nil {
 		t.Fatalf("the node cannot start again: %v", err)
 	}
-	defer again.Close()
+	defer func() { _ = again.Close() }()
 }
