@@ -141,9 +141,9 @@ ks_status ks_flush(ks_store* s, ks_family** families, size_t n);
 // Rewrites the files of a family. It flushes nothing.
 ks_status ks_compact(ks_store* s, ks_family* f);
 
-// Rewrites runs of small neighbouring files as one file each, unless no batch has named the
-// family since that was last done.
-ks_status ks_merge_small_files(ks_store* s, ks_family* f);
+// Rewrites runs of small neighbouring files as one file each, unless the family has not changed
+// since that was last done. It sets *again if compactions may still bring further files.
+ks_status ks_merge_small_files(ks_store* s, ks_family* f, int* again);
 // The number of range deletions that were written since a flush last began.
 uint64_t ks_range_deletions(ks_store* s);
 

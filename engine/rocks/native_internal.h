@@ -115,7 +115,7 @@ struct ks_family : keelstate::Counted {
   ks_family_options options;
   const std::shared_ptr<keelstate::Switches> switches = std::make_shared<keelstate::Switches>();
   mutable std::atomic<uint64_t> gets{0}, prefix_scans{0}, absent{0}, ordered_scans{0};  // see ks_usage
-  mutable std::atomic<bool> written{true};  // see ks_merge_small_files
+  std::atomic<uint64_t> settled{UINT64_MAX};  // the version that ks_merge_small_files need not look at again
   mutable std::atomic<bool> watched{true};  // see ks_backlog
   // Both are borrowed from grocksdb.
   rocksdb::DB* db = nullptr;

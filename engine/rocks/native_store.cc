@@ -200,7 +200,6 @@ static ks_status Build(ks_store* s, const char* p, size_t n, rocksdb::WriteBatch
       auto it = s->families.find(id);
       if (it == s->families.end()) return MakeStatus(KS_NO_FAMILY, "family " + std::to_string(id));
       f = it->second;
-      f->written.store(true, std::memory_order_relaxed);
       f->watched.store(true, std::memory_order_relaxed);
       last = id;
     }

@@ -13,6 +13,12 @@ namespace {
 
 constexpr size_t kRunFiles = 8;
 
+uint64_t Number(const Family& f, const std::string& property) {
+  uint64_t value = 0;
+  f.db->GetIntProperty(f.handle, property, &value);
+  return value;
+}
+
 // SmallRun returns neighbours on a level that are worth merging: together they fit one file,
 // and none has more than half of their bytes, so that a byte is rewritten a few times only.
 std::vector<std::string> SmallRun(const std::vector<rocksdb::SstFileMetaData>& files, uint64_t fileBytes) {
@@ -74,8 +80,7 @@ uint64_t Backlog(const Family& f, uint64_t many) {
     }
   }
   // What RocksDB does not mean to compact would hold the writes back for ever.
-  uint64_t pending = 0;
-  f.db->GetIntProperty(f.handle, "rocksdb.estimate-pending-compaction-bytes", &pending);
+  const uint64_t pending = Number(f, "rocksdb.estimate-pending-compaction-bytes");
   // A bulk family's level 0 brings a third of its size at once, up to 256 MiB.
   const uint64_t usual = last / 3 + (f.switches->bulk.load() ? std::min<uint64_t>(last, 512) : 0);
   const uint64_t excess = std::min(between - std::min(between, usual), pending >> 20);
@@ -90,11 +95,20 @@ using namespace keelstate;
 
 extern "C" {
 
-ks_status ks_merge_small_files(ks_store* s, ks_family* f) {
+ks_status ks_merge_small_files(ks_store* s, ks_family* f, int* again) {
+  using Properties = rocksdb::DB::Properties;
   return Guarded([&] {
-    if (!f->written.exchange(false)) return OK();
+    const uint64_t version = Number(*f, Properties::kCurrentSuperVersionNumber);
+    if (version == f->settled.load()) return OK();
+    // In this order: a compaction that neither of the two shows has ended, and so changed the version.
+    const bool busy = Number(*f, Properties::kCompactionPending) > 0 ||
+                      Number(*f, Properties::kNumRunningCompactions) > 0;
     const rocksdb::Status st = MergeSmallFiles(s, *f);
-    if (!st.ok()) f->written.store(true);
+    if (busy || version != Number(*f, Properties::kCurrentSuperVersionNumber)) {
+      *again = 1;
+    } else if (st.ok()) {
+      f->settled.store(version);
+    }
     return FromRocks(st);
   });
 }

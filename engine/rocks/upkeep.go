@@ -8,6 +8,7 @@ import "C"
 import (
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
 const (
@@ -17,12 +18,15 @@ const (
 	// maxRangeDeletions bounds those in the memtables, because the first read after each
 	// one sorts them all.
 	maxRangeDeletions = 256
+	// upkeepPause is the wait before upkeep looks again at files that were still changing.
+	upkeepPause = time.Second
 )
 
 // upkeep is the work that keeps an old store as fast as a new one. It runs on a goroutine
 // of its own while there is any.
 type upkeep struct {
 	running, wanted, flush atomic.Bool
+	due                    atomic.Bool  // a timer is going to start it
 	skipped                atomic.Int64 // rows, by all scans
 	written                int64        // bytes, since the last run; under the writer's lock
 	// rewriting is shared by the calls that compact chosen files. A merge would move them.
@@ -75,6 +79,16 @@ func (s *Store) startUpkeep() {
 	}()
 }
 
+// startUpkeepLater serves a store that has gone idle, where no write or flush starts the next run.
+func (s *Store) startUpkeepLater() {
+	if s.upkeep.due.CompareAndSwap(false, true) {
+		time.AfterFunc(upkeepPause, func() {
+			s.upkeep.due.Store(false)
+			s.startUpkeep()
+		})
+	}
+}
+
 // keepUp ignores errors. One that lasts stands as the store's background error, and after
 // any other the next run tries again.
 func (s *Store) keepUp() {
@@ -88,13 +102,18 @@ func (s *Store) keepUp() {
 		s.upkeep.flush.Store(false)
 	}
 	if !s.upkeep.rewriting.TryLock() {
+		s.startUpkeepLater()
 		return
 	}
 	defer s.upkeep.rewriting.Unlock()
 	live, release := s.holdFamilies()
 	defer release()
+	var again C.int
 	for _, f := range live {
-		_ = take(C.ks_merge_small_files(s.c, f.ref))
+		_ = take(C.ks_merge_small_files(s.c, f.ref, &again))
+	}
+	if again != 0 {
+		s.startUpkeepLater()
 	}
 }
 
