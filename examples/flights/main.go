@@ -95,6 +95,9 @@ func execute(ctx context.Context, o *options, stdout io.Writer, stderr *os.File)
 	if err != nil {
 		return err
 	}
+	if err := o.checkReportFolders(); err != nil {
+		return err
+	}
 	airports, err := readAirports(o.airports)
 	if err != nil {
 		return err
@@ -220,6 +223,7 @@ func reports(ctx context.Context, o *options, s *store, stdout io.Writer, stderr
 			if err == nil && !o.quiet {
 				fmt.Fprintf(stderr, "flights: read back %d origins\n", n)
 			}
+			warnIfEmpty(stderr, o, n, err)
 			return err
 		})
 		if err != nil {
@@ -228,7 +232,10 @@ func reports(ctx context.Context, o *options, s *store, stdout io.Writer, stderr
 	}
 	if o.days != "" {
 		err := writeFile(o.days, stdout, func(w io.Writer) error {
-			_, err := job.WriteDays(ctx, w, s)
+			n, err := job.WriteDays(ctx, w, s)
+			if o.report == "" {
+				warnIfEmpty(stderr, o, n, err)
+			}
 			return err
 		})
 		if err != nil {
