@@ -60,6 +60,10 @@ func (r *router) routeOf(key string) cluster.Route {
 func (r *router) update(ms ...state.Mutation) raftfsm.Result {
 	r.t.Helper()
 	route := r.routeOf(string(ms[0].Key))
+	m, before := ms[0], ""
+	if m.State == r.sums {
+		before = r.content(string(m.Key))
+	}
 	var res raftfsm.Result
 	r.Eventually("a write is answered", func() error {
 		done := make(chan raftfsm.Result, 1)
@@ -67,12 +71,21 @@ func (r *router) update(ms ...state.Mutation) raftfsm.Result {
 		if res = <-done; res.Err != nil && base.SentinelOf(res.Err).Retryable {
 			return res.Err
 		}
-		// A leader may be lost under a write. A lone put can be repeated. Otherwise its value shows
+		if res.Err == nil || base.SentinelOf(res.Err).Outcome != base.OutcomeUnknown {
+			return nil
+		}
+		// A leader may be lost under a write. A lone put can be repeated. Otherwise the key's content shows
 		// whether the write was applied.
-		m := ms[0]
-		if res.Err != nil && base.SentinelOf(res.Err).Outcome == base.OutcomeUnknown &&
-			m.Op == state.OpValuePut && m.State == r.values {
-			if len(ms) == 1 || !strings.HasPrefix(r.content(string(m.Key)), fmt.Sprintf("%s=%q", m.Key, m.Value)) {
+		switch {
+		case m.Op == state.OpValuePut && len(ms) == 1:
+			return res.Err
+		case m.Op == state.OpValuePut && m.State == r.values:
+			if !strings.HasPrefix(r.content(string(m.Key)), fmt.Sprintf("%s=%q", m.Key, m.Value)) {
+				return res.Err
+			}
+			res.Err = nil
+		case m.State == r.sums:
+			if r.content(string(m.Key)) == before {
 				return res.Err
 			}
 			res.Err = nil

@@ -125,6 +125,18 @@ var replicaFiles = map[string]struct{ store, image string }{
 	"mem":   {"groups/1/1/store-*/image-*", "groups/1/1/snapshots/*/files/image-*"},
 }
 
+// withSnapshot returns a node that has a snapshot after onDisk. It led then, but may no longer.
+func (k *kit) withSnapshot(engine string) int {
+	k.t.Helper()
+	for _, i := range append([]int{k.Leader(1)}, k.Running()...) {
+		if found, _ := filepath.Glob(filepath.Join(k.Dir(i), replicaFiles[engine].image)); len(found) > 0 {
+			return i
+		}
+	}
+	k.t.Fatal("no node has a snapshot")
+	return -1
+}
+
 func TestCleanScrubFindsAndChangesNothing(t *testing.T) {
 	eachEngineInRealTime(t, func(t *testing.T, e string) {
 		k := newKit(t, testcluster.Options{Engine: e})
@@ -159,8 +171,8 @@ func TestScrubFindsOneFlippedByteAndRebuilds(t *testing.T) {
 				case "store":
 					path, at = largest(t, k.Dir(victim), replicaFiles[e].store)
 					at /= 2
-				case "snapshot": // the leader has one
-					victim = k.Leader(1)
+				case "snapshot":
+					victim = k.withSnapshot(e)
 					path, at = largest(t, k.Dir(victim), replicaFiles[e].image)
 					at /= 2
 				case "raftlog":

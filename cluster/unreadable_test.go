@@ -18,7 +18,7 @@ func TestABadSectorHasTheReplicaRebuilt(t *testing.T) {
 	eachEngine(t, func(t *testing.T, e string) {
 		k := newKit(t, testcluster.Options{Engine: e})
 		onDisk(k)
-		victim := k.Leader(1)
+		victim := k.withSnapshot(e)
 		path, _ := largest(t, k.Dir(victim), replicaFiles[e].image)
 		// Nothing is mapped at address 0, so reading this file gives EIO.
 		if err := errors.Join(os.Remove(path), os.Symlink("/proc/self/mem", path)); err != nil {
