@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// Whatever kept upkeep from merging, a store catches up without a further write or flush.
+// After late compactions or held merges, a store catches up without a further write or flush.
 func TestAnIdleStoreMergesItsSmallFiles(t *testing.T) {
 	const flushes, mergedAtOnce = 18, 8
 	for name, hold := range map[string]func(*Store) (release func()){
