@@ -173,6 +173,11 @@ func (f *raw) Lookup(_ <-chan struct{}, header *fuse.InHeader, name string, out 
 		return fuse.ENOENT
 	}
 	f.entry(n, out)
+	// The kernel subtracts one when an unlink returns, even if this answer has counted it already, and refuses to
+	// link a file that it has counted down to zero. Programs see the true count, because stat asks again.
+	if !n.isDir {
+		out.Nlink++
+	}
 	// Each part of a path would cost a call. A name in the root leads to a new node after a crash (FF5), and the kernel
 	// then forgets the names below it.
 	if n.isDir && header.NodeId != fuse.FUSE_ROOT_ID {
