@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// Stores make a checkpoint while the one before it is removed. Several at once keep the threads waiting for a processor.
+// Stores make a checkpoint while the one before it is removed. Several at once make threads wait for a processor.
 func TestAFileIsLinkedWhileItLosesAnotherName(t *testing.T) {
 	fs := mounted(t, Options{})
 	var stores sync.WaitGroup
