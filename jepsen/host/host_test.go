@@ -139,15 +139,16 @@ func TestGroups(t *testing.T) {
 		must(t, n.Group.LimitCPU(0))
 	})
 	t.Run("disk", func(t *testing.T) {
+		const size = 1_000_000 / 4096 * 4096
 		must(t, n.Group.LimitDisk(n.Disk.Dir, 500_000))
-		slow := duration(t, order(t, n, patience, "write f 1000000"))
+		slow := duration(t, order(t, n, patience, "write-direct f %d", size))
 		if slow < 1500*time.Millisecond {
 			t.Errorf("1 MB at 500 kB/s took %s", slow)
 		}
 		must(t, n.Group.Clear())
 		// Others may use the disk, too; under the limit no write is ever so quick.
 		quick := await(patience, "a write is quick again", func() bool {
-			return duration(t, order(t, n, patience, "write f 1000000")) <= slow/2
+			return duration(t, order(t, n, patience, "write-direct f %d", size)) <= slow/2
 		})
 		if quick != nil {
 			t.Errorf("%s with the limit, and after it: %v", slow, quick)

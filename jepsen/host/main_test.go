@@ -186,10 +186,14 @@ func (f *fake) obey(line string) string {
 			}
 		}
 		return (cpuTime() - before).String()
-	case "write": // FILE BYTES, with fsync, and how long it took
+	case "write", "write-direct": // FILE BYTES, with fsync, and how long it took
 		n, _ := strconv.Atoi(word[2])
+		write := writeSynced
+		if word[0] == "write-direct" {
+			write = writeDirect
+		}
 		began := time.Now()
-		if err := writeSynced(filepath.Join(f.data, word[1]), n); err != nil {
+		if err := write(filepath.Join(f.data, word[1]), n); err != nil {
 			return "error " + err.Error()
 		}
 		return time.Since(began).String()
@@ -229,6 +233,21 @@ func writeSynced(path string, n int) error {
 		err = file.Sync()
 	}
 	return errors.Join(err, file.Close())
+}
+
+// writeDirect writes whole blocks past the page cache. Under cgroup v1, a group's limit does not
+// hold for cached pages that the kernel's flusher, or the sync of another process, writes out.
+func writeDirect(path string, n int) error {
+	aligned, err := syscall.Mmap(-1, 0, n, syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_ANON|syscall.MAP_PRIVATE)
+	if err != nil {
+		return err
+	}
+	file, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_SYNC|syscall.O_DIRECT, 0o644)
+	if err == nil {
+		_, err = file.Write(aligned)
+		err = errors.Join(err, file.Close())
+	}
+	return errors.Join(err, syscall.Munmap(aligned))
 }
 
 // call sends bytes to an echo and waits for them.
