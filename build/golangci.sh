@@ -3,7 +3,7 @@
 set -eu
 cd "$(dirname "$0")/.."
 
-version=2.12.2
+version=2.16.0
 
 bin=$PWD/.deps/bin
 stamp=$bin/golangci-lint.version

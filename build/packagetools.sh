@@ -6,7 +6,7 @@ cd "$(dirname "$0")/.."
 tool=${1:-}
 conda=""
 case $tool in
-nfpm) module=github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.45.2 ;;
+nfpm) module=github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.49.1 ;;
 helm) module=helm.sh/helm/v4/cmd/helm@v4.2.4 conda=kubernetes-helm==4.2.0 ;;
 docker-compose) module=github.com/docker/compose/v2/cmd@v2.40.1 conda=docker-compose==2.40.1 ;;
 *) echo "usage: $0 nfpm|helm|docker-compose" >&2 && exit 2 ;;

@@ -6,7 +6,7 @@ cd "$(dirname "$0")/.."
 
 # A service that speaks S3 over a directory: objectstore/s3 is tested against it.
 module=github.com/versity/versitygw/cmd/versitygw
-version=v1.8.0
+version=v1.12.0
 
 bin=$PWD/.deps/bin
 stamp=$bin/versitygw.version

@@ -14,7 +14,7 @@ import (
 
 const (
 	module         = "github.com/keelstate/keelstate"
-	apidiffVersion = "v0.0.0-20261121134650-e1094eeca1b5"
+	apidiffVersion = "v0.0.0-20261211212107-2c960c75c82f"
 )
 
 // apidiff returns a command for the pinned apidiff, which it installs once.
