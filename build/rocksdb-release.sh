@@ -10,7 +10,7 @@ set -eu
 root=$(cd "$(dirname "$0")/.." && pwd)
 version=7.8.3
 # Raise when the way of building changes, so that old results are not reused.
-recipe=2
+recipe=3
 deps=$root/.deps
 out=$deps/rocksdb-release
 work=$deps/rocksdb-build
@@ -90,6 +90,8 @@ export ROCKSDB_DISABLE_TBB=1 ROCKSDB_DISABLE_NUMA=1 ROCKSDB_DISABLE_MEMKIND=1
 export ROCKSDB_DISABLE_JEMALLOC=1 ROCKSDB_USE_IO_URING=0
 # The library is stripped, so debug information would only cost time.
 export OPTIMIZE_LEVEL="-O2 -g0"
+# This version's headers use uint64_t without including <cstdint>, which GCC 13 and later refuse.
+export EXTRA_CXXFLAGS="-include cstdint"
 say "compiling with $jobs jobs; the log is $work/build.log"
 if ! make -C "$work/src" -j"$jobs" static_lib DEBUG_LEVEL=0 PORTABLE=1 USE_RTTI=1 \
     </dev/null >"$work/build.log" 2>&1; then

@@ -1,7 +1,7 @@
 package rocks
 
-// #cgo CFLAGS: -std=c11
-// #cgo CXXFLAGS: -std=c++17 -O2 -fno-rtti -Wall
+// #cgo CFLAGS: -std=c2x
+// #cgo CXXFLAGS: -std=c++23 -O2 -fno-rtti -Wall
 // #cgo LDFLAGS: -lrocksdb -lstdc++ -lzstd -llz4 -lz -lsnappy -ldl -lm -pthread
 // #include <stdlib.h>
 // #include "native.h"

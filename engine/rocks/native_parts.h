@@ -42,8 +42,8 @@ struct Switches {
   std::atomic<bool> bulk{false};  // see bulk.go
   std::atomic<uint64_t> horizon{0};  // see engine.Expirer
   std::atomic<uint8_t> newest{kScanned};  // the use that the newest memtable was made for
-  // Keys, in order, before which manual compactions begin a new file. Use std::atomic_load and atomic_store.
-  std::shared_ptr<const std::vector<std::string>> cuts;
+  // Keys, in order, before which manual compactions begin a new file.
+  std::atomic<std::shared_ptr<const std::vector<std::string>>> cuts;
 };
 
 // PrefixLength is the length of the prefix of a key: the group bytes and the

@@ -40,7 +40,7 @@ class CutsFactory : public rocksdb::SstPartitionerFactory {
   const char* Name() const override { return "keelstate.Cuts"; }
 
   std::unique_ptr<rocksdb::SstPartitioner> CreatePartitioner(const rocksdb::SstPartitioner::Context& c) const override {
-    auto keys = std::atomic_load(&switches_->cuts);
+    auto keys = switches_->cuts.load();
     return keys && c.is_manual_compaction ? std::make_unique<Cuts>(std::move(keys)) : nullptr;
   }
 
@@ -125,9 +125,9 @@ Status CompactTightly(ks_store* s, const Family& f) {
   f.db->GetColumnFamilyMetaData(f.handle, &meta);
   auto cuts = std::make_shared<Keys>();
   for (auto& file : meta.levels.back().files) cuts->push_back(file.smallestkey);
-  std::atomic_store(&f.switches->cuts, std::shared_ptr<const Keys>(cuts));
+  f.switches->cuts.store(cuts);
   const Status st = CompactInSmallSteps(s, f);
-  std::atomic_store(&f.switches->cuts, std::shared_ptr<const Keys>());
+  f.switches->cuts.store(nullptr);
   return st;
 }
 
