@@ -1,14 +1,12 @@
 #!/bin/sh
-# Installs a JDK and Maven, unless the PATH has Maven and a JDK 17 or newer.
+# Requires JDK 25 and Maven 3.10, or newer ones. Debian has neither, so they are not installed from here.
 set -eu
 cd "$(dirname "$0")/.."
 
-has_jdk() {
-    major=$(javac -version 2>&1 | sed -n 's/^javac \([0-9]*\).*/\1/p')
-    [ "${major:-0}" -ge 17 ]
-}
+fail() { echo "java: $*" >&2; exit 1; }
 
-has_jdk || build/deps.sh default-jdk-headless
-has_jdk || { echo "java: the javac on the PATH is older than 17; put a newer JDK first" >&2; exit 1; }
-command -v mvn >/dev/null 2>&1 || build/deps.sh maven
+major=$(javac -version 2>&1 | sed -n 's/^javac \([0-9]*\).*/\1/p')
+[ "${major:-0}" -ge 25 ] || fail "the PATH has no javac of JDK 25 or newer; install one, and put it first"
+# The poms check Maven's version, and that of the JDK in JAVA_HOME, which Maven prefers.
+command -v mvn >/dev/null 2>&1 || fail "the PATH has no mvn; install Maven 3.10 or newer"
 command -v openssl >/dev/null 2>&1 || build/deps.sh openssl # the tests make keys of other kinds

@@ -13,6 +13,6 @@ trap 'rm -rf "$work"' EXIT
 echo "tools: downloading Apache Kafka (once)" >&2
 cp build/kafka/pom.xml "$work/"
 mvn --batch-mode --quiet -f "$work/pom.xml" -DoutputDirectory="$work" -DincludeScope=runtime \
-    org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies
+    org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies
 rm -rf "$home"
 mv "$work" "$home"

@@ -18,6 +18,7 @@
     </modules>
 
     <properties>
+        <!-- The jars run inside Flink's JVM, and Flink's own images have Java 17. -->
         <maven.compiler.release>17</maven.compiler.release>
         <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
         <flink.version>2.2.0</flink.version>
@@ -33,7 +34,7 @@
         <forst.version>2.2.0</forst.version>
         <!-- The SQL tests on 2.1 take this module from 2.2 too. -->
         <test-connector.version>${forst.version}</test-connector.version>
-        <mockito.version>5.15.2</mockito.version>
+        <mockito.version>5.25.0</mockito.version>
         <slf4j.version>1.7.36</slf4j.version>
     </properties>
 
@@ -42,7 +43,7 @@
             <dependency>
                 <groupId>org.junit</groupId>
                 <artifactId>junit-bom</artifactId>
-                <version>5.11.4</version>
+                <version>6.1.3</version>
                 <type>pom</type>
                 <scope>import</scope>
             </dependency>
@@ -58,7 +59,7 @@
         <dependency>
             <groupId>org.assertj</groupId>
             <artifactId>assertj-core</artifactId>
-            <version>3.27.3</version>
+            <version>3.27.7</version>
             <scope>test</scope>
         </dependency>
         <dependency>
@@ -82,7 +83,7 @@
             <plugin>
                 <!-- All commits until the next release have one version, so an installed jar may be of any of them. -->
                 <artifactId>maven-enforcer-plugin</artifactId>
-                <version>3.5.0</version>
+                <version>3.8.0</version>
                 <executions>
                     <execution>
                         <goals>
@@ -98,6 +99,12 @@
                                         Run mvn -f flink/pom.xml --projects MODULE --also-make.
                                     </regexMessage>
                                 </requireProperty>
+                                <requireJavaVersion>
+                                    <version>25</version>
+                                </requireJavaVersion>
+                                <requireMavenVersion>
+                                    <version>3.10</version>
+                                </requireMavenVersion>
                             </rules>
                         </configuration>
                     </execution>
@@ -105,15 +112,15 @@
             </plugin>
             <plugin>
                 <artifactId>maven-clean-plugin</artifactId>
-                <version>3.4.0</version>
+                <version>3.5.0</version>
             </plugin>
             <plugin>
                 <artifactId>maven-resources-plugin</artifactId>
-                <version>3.3.1</version>
+                <version>3.5.0</version>
             </plugin>
             <plugin>
                 <artifactId>maven-compiler-plugin</artifactId>
-                <version>3.13.0</version>
+                <version>3.16.0</version>
                 <configuration>
                     <compilerArgs>
                         <!-- Flink's classes name annotations and jars that they do not bring along. -->
@@ -124,7 +131,7 @@
             </plugin>
             <plugin>
                 <artifactId>maven-surefire-plugin</artifactId>
-                <version>3.5.2</version>
+                <version>3.7.0</version>
                 <configuration>
                     <!-- Tests are too brief for the optimizing compiler, and often wait for their nodes.
                          The packages are those that Flink's own configuration opens on Java 17. -->
@@ -138,7 +145,7 @@
             </plugin>
             <plugin>
                 <artifactId>maven-jar-plugin</artifactId>
-                <version>3.4.2</version>
+                <version>3.5.1</version>
                 <configuration>
                     <archive>
                         <manifest>
@@ -149,7 +156,7 @@
             </plugin>
             <plugin>
                 <artifactId>maven-install-plugin</artifactId>
-                <version>3.1.3</version>
+                <version>3.2.0</version>
             </plugin>
             <plugin>
                 <artifactId>maven-checkstyle-plugin</artifactId>
@@ -164,7 +171,7 @@
                     <dependency>
                         <groupId>com.puppycrawl.tools</groupId>
                         <artifactId>checkstyle</artifactId>
-                        <version>10.21.1</version>
+                        <version>14.6.0</version>
                     </dependency>
                 </dependencies>
             </plugin>

@@ -15,10 +15,13 @@
     </licenses>
 
     <properties>
+        <!-- The client runs inside Flink's JVM, and Flink's own images have Java 17. -->
         <maven.compiler.release>17</maven.compiler.release>
         <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
-        <grpc.version>1.68.1</grpc.version>
-        <protobuf.version>3.25.5</protobuf.version>
+        <grpc.version>1.86.0</grpc.version>
+        <!-- The release that gRPC is built with. -->
+        <protobuf.version>3.25.9</protobuf.version>
+        <!-- The API that Flink provides. -->
         <slf4j.version>1.7.36</slf4j.version>
     </properties>
 
@@ -52,14 +55,14 @@
         <dependency>
             <groupId>org.junit.jupiter</groupId>
             <artifactId>junit-jupiter</artifactId>
-            <version>5.11.4</version>
+            <version>6.1.3</version>
             <scope>test</scope>
         </dependency>
         <!-- gRPC needs it at run time, so it cannot have the test scope. The tests read JSON with it. -->
         <dependency>
             <groupId>com.google.code.gson</groupId>
             <artifactId>gson</artifactId>
-            <version>2.11.0</version>
+            <version>2.15.0</version>
             <scope>runtime</scope>
         </dependency>
         <dependency>
@@ -117,15 +120,15 @@
             </plugin>
             <plugin>
                 <artifactId>maven-clean-plugin</artifactId>
-                <version>3.4.0</version>
+                <version>3.5.0</version>
             </plugin>
             <plugin>
                 <artifactId>maven-resources-plugin</artifactId>
-                <version>3.3.1</version>
+                <version>3.5.0</version>
             </plugin>
             <plugin>
                 <artifactId>maven-compiler-plugin</artifactId>
-                <version>3.13.0</version>
+                <version>3.16.0</version>
                 <configuration>
                     <compilerArgs>
                         <arg>-Xlint:all</arg>
@@ -135,7 +138,7 @@
             </plugin>
             <plugin>
                 <artifactId>maven-surefire-plugin</artifactId>
-                <version>3.5.2</version>
+                <version>3.7.0</version>
                 <configuration>
                     <forkCount>2</forkCount>
                     <argLine>-XX:TieredStopAtLevel=1 -Djdk.net.hosts.file=src/test/resources/hosts</argLine>
@@ -149,7 +152,7 @@
             </plugin>
             <plugin>
                 <artifactId>maven-jar-plugin</artifactId>
-                <version>3.4.2</version>
+                <version>3.5.1</version>
                 <configuration>
                     <archive>
                         <manifest>
@@ -172,7 +175,7 @@
             </plugin>
             <plugin>
                 <artifactId>maven-install-plugin</artifactId>
-                <version>3.1.3</version>
+                <version>3.2.0</version>
             </plugin>
             <plugin>
                 <artifactId>maven-checkstyle-plugin</artifactId>
@@ -188,7 +191,7 @@
                     <dependency>
                         <groupId>com.puppycrawl.tools</groupId>
                         <artifactId>checkstyle</artifactId>
-                        <version>10.21.1</version>
+                        <version>14.6.0</version>
                     </dependency>
                 </dependencies>
             </plugin>
@@ -223,12 +226,12 @@
                                 <path>
                                     <groupId>com.google.errorprone</groupId>
                                     <artifactId>error_prone_core</artifactId>
-                                    <version>2.42.0</version>
+                                    <version>2.54.0</version>
                                 </path>
                                 <path>
                                     <groupId>com.uber.nullaway</groupId>
                                     <artifactId>nullaway</artifactId>
-                                    <version>0.13.2</version>
+                                    <version>0.14.4</version>
                                 </path>
                             </annotationProcessorPaths>
                         </configuration>

@@ -159,7 +159,7 @@
             </plugin>
             <plugin>
                 <artifactId>maven-shade-plugin</artifactId>
-                <version>3.6.0</version>
+                <version>3.6.2</version>
                 <executions>
                     <execution>
                         <phase>package</phase>
@@ -178,6 +178,7 @@
                                     <exclude>com.google.j2objc:*</exclude>
                                     <exclude>org.checkerframework:*</exclude>
                                     <exclude>org.codehaus.mojo:*</exclude>
+                                    <exclude>org.jspecify:*</exclude>
                                 </excludes>
                             </artifactSet>
                             <relocations>
@@ -291,12 +292,12 @@
                                 <path>
                                     <groupId>com.google.errorprone</groupId>
                                     <artifactId>error_prone_core</artifactId>
-                                    <version>2.42.0</version>
+                                    <version>2.54.0</version>
                                 </path>
                                 <path>
                                     <groupId>com.uber.nullaway</groupId>
                                     <artifactId>nullaway</artifactId>
-                                    <version>0.13.2</version>
+                                    <version>0.14.4</version>
                                 </path>
                             </annotationProcessorPaths>
                         </configuration>

@@ -19,13 +19,13 @@
         <plugins>
             <plugin>
                 <artifactId>maven-dependency-plugin</artifactId>
-                <version>3.8.1</version>
+                <version>3.11.0</version>
                 <configuration>
                     <artifactItems>
                         <artifactItem>
                             <groupId>com.github.siom79.japicmp</groupId>
                             <artifactId>japicmp</artifactId>
-                            <version>0.26.1</version>
+                            <version>1.1.0</version>
                             <classifier>jar-with-dependencies</classifier>
                             <destFileName>japicmp.jar</destFileName>
                             <overWrite>true</overWrite>

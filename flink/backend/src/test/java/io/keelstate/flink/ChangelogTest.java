@@ -37,7 +37,6 @@ import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
-import org.junit.jupiter.params.shadow.com.univocity.parsers.common.Context;
 
 /** A checkpoint that RocksDB has taken with Flink's changelog has a part that is replayed on the new backend. */
 @Tag("slow")

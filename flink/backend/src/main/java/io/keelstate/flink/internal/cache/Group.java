@@ -42,7 +42,9 @@ final class Group {
             if (block == null || RowKeys.compare(key, block.hi) >= 0) {
                 return null;
             }
-            block.uses += block.uses < Byte.MAX_VALUE ? 1 : 0;
+            if (block.uses < Byte.MAX_VALUE) {
+                block.uses++;
+            }
             recent = block;
         }
         return block;

@@ -50,7 +50,7 @@ class DiskTierModelTest {
                 step(seed % 2 == 1);
             }
             drops += sim.disks.stream().mapToInt(disk -> disk.drops).sum();
-            broken += sim.disks.stream().filter(disk -> disk.closed).count();
+            broken += (int) sim.disks.stream().filter(disk -> disk.closed).count();
             recover();
             assertThat(written).as("seed %d", seed).allMatch(w -> w.done.isDone());
             assertThat(sim.warnings).as("seed %d", seed).isSubsetOf(Status.FULL, Status.DAMAGED);
