@@ -43,7 +43,7 @@ flink_target := target$(if $(filter-out 2.2,$(FLINK)),/flink-$(FLINK))
 SUITES ?= all
 
 PROTOC_GEN_GO := google.golang.org/protobuf/cmd/protoc-gen-go@v1.36.12
-PROTOC_GEN_GO_GRPC := google.golang.org/grpc/cmd/protoc-gen-go-grpc@v1.6.0
+PROTOC_GEN_GO_GRPC := google.golang.org/grpc/cmd/protoc-gen-go-grpc@v1.6.2
 
 # grocksdb needs a shim for the headers of RocksDB 9. This is evaluated for each
 # recipe, because the target deps may only just have installed them.
@@ -296,17 +296,14 @@ lint: deps ## the linters, C++ warnings, generated code, layering, dependencies
 golangci: deps ## golangci-lint on the Go files added after 2684d80
 	@GO="$(GO)" $(GO) run ./tests/ci/lintnew
 
-.PHONY: python python-facade python-deps python-linters
-test test-long crash compat compat-short: python-deps
+.PHONY: python python-facade python-deps
+check test test-slow test-long lint crash compat compat-short: python-deps
 python-deps: deps
-	@build/deps.sh python3-grpcio python3-protobuf python3-pip openssl
-
-check test-slow test-long lint: python-linters
-python-linters: python-deps
-	@build/deps.sh python3-flake8 python3-mypy
+	@build/deps.sh openssl
+	@build/python.sh
 
 python-facade: python-deps ## regenerate the Python client's aio.py from _blocking.py
-	/usr/bin/python3 -B clients/python/tools/facade.py
+	.deps/python/bin/python -B clients/python/tools/facade.py
 
 python: python-deps ## test the Python client against real nodes
 	$(GO) test ./tests/crashtest -run Python -count=1
@@ -366,9 +363,9 @@ bench-flink: node keelctl java-tools ## Flink jobs on Keelstate, RocksDB and For
 
 .PHONY: bench-clients
 bench-clients: node keelctl python-deps java-tools ## what detours and metrics cost each client (docs/benchmarks.md)
-	@[ -d .deps/otel ] || /usr/bin/python3 -m pip install --quiet --target .deps/otel opentelemetry-sdk==1.46.2
+	@.deps/python/bin/python -m pip install --quiet --upgrade --target .deps/otel opentelemetry-sdk==1.46.2
 	@mvn --batch-mode --quiet -f clients/java test-compile -Dmdep.outputFile=target/classpath \
-	  org.apache.maven.plugins:maven-dependency-plugin:3.8.1:build-classpath
+	  org.apache.maven.plugins:maven-dependency-plugin:3.11.0:build-classpath
 	@$(GO) build -o .bench/ksbench ./bench/ksbench
 	@PYTHONPATH=.deps/otel .bench/ksbench clients $(ARGS)
 

@@ -18,6 +18,8 @@ build() {
 build_jar() {
     echo "baseline: building the Flink backend of commit $1" >&2
     build/java.sh
+    # A newer javac has warnings that the commit could not know.
+    sed -i '/<arg>-Werror</d' "$old/clients/java/pom.xml" "$old/flink/pom.xml"
     mvn --batch-mode --quiet -f "$old/flink/pom.xml" --projects backend --also-make -DskipTests package >&2
     mv "$old/flink/backend/target/keelstate-flink-2.2.jar" "$old/bin/keelstate-flink.jar"
 }
@@ -54,6 +56,8 @@ if [ -f "$recorded/session.txt" ]; then
     mkdir -p "$old/$recorded"
     cp tests/compat/*.go tests/compat/*.py "$old/tests/compat/"
     cp "$recorded/session.txt" "$old/$recorded/"
+    build/python.sh
+    export KEELSTATE_PYTHON="$PWD/.deps/python/bin/python"
     GOFLAGS=$flags "$go" test -C "$old" -count=1 ./tests/compat -run '^TestCompat(GoAPI|PythonAPI|Protos)$' -compat.record="$commit"
     cp "$old/$recorded"/* "$recorded/"
 fi

@@ -16,15 +16,16 @@ home=$PWD/.deps/flink
 [ "$release" = 2.2 ] || home=$home-$release
 [ ! -f "$home/lib/flink-dist-$version.jar" ] || exit 0
 
-build/deps.sh python3-pip python3-setuptools python3-wheel unzip
+build/deps.sh unzip
+build/python.sh
 mkdir -p .deps
 work=$(mktemp -d "$home.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 echo "tools: downloading Flink $version (over 200 MB, once)" >&2
 echo "apache-flink-libraries==$version --hash=sha256:$sha256" >"$work/requirements.txt"
 download() {
-    /usr/bin/python3 -m pip download --quiet --no-cache-dir --no-deps --require-hashes -r "$work/requirements.txt" \
-        -d "$work" "$@"
+    .deps/python/bin/python -m pip download --quiet --no-cache-dir --no-deps --require-hashes \
+        -r "$work/requirements.txt" -d "$work" "$@"
 }
 case $release in
 1.20 | 2.1) # these have no wheel

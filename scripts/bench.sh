@@ -361,7 +361,7 @@ run_python() {
     cluster_is_up=""
     fresh
     part python "three nodes, $shards shards, 100-byte values"
-    build/deps.sh python3-grpcio python3-protobuf
+    build/python.sh
     ks python --endpoints "$endpoints"
 }
 

@@ -42,7 +42,8 @@ func clientsCommand() *cobra.Command {
 	f.StringSliceVar(&o.languages, "clients", []string{"java", "go", "python"}, "which clients are measured")
 	f.IntVar(&o.batch, "batch", 100, "the keys of a batch")
 	f.StringVar(&o.before, "before", "", "compare with another checkout, which has built bin/ and the Java client")
-	f.StringVar(&o.python, "python", "/usr/bin/python3", "an interpreter that has grpcio and OpenTelemetry's SDK")
+	f.StringVar(&o.python, "python", ".deps/python/bin/python",
+		"an interpreter that has grpcio and OpenTelemetry's SDK")
 	f.StringVar(&o.dir, "dir", ".bench", "where the nodes keep their data")
 	f.IntVar(&o.rounds, "rounds", 3, "how often new clusters are made")
 	f.IntVar(&o.turns, "turns", 30, "how often each side is measured in a round")

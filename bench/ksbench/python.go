@@ -43,7 +43,7 @@ func pythonCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.compare(cmd.Context()) }}
 	o.register(cmd)
 	f := cmd.Flags()
-	f.StringVar(&o.python, "python", "/usr/bin/python3", "an interpreter that has grpcio and protobuf")
+	f.StringVar(&o.python, "python", ".deps/python/bin/python", "an interpreter that has grpcio and protobuf")
 	f.StringVar(&o.source, "source", "clients/python/src", "the folder that has the package keelstate; empty for the installed one")
 	f.StringVar(&o.works, "works", "batch,batch-aio,multiget-aio,write-aio", "what the calls do; -aio uses keelstate.aio")
 	f.IntVar(&o.inFlight, "in-flight", 64, "calls that are open at once")

@@ -6,7 +6,7 @@ import re
 import sys
 import time
 from collections.abc import Iterator
-from datetime import datetime, timedelta, timezone
+from datetime import datetime, timedelta, UTC
 
 import keelstate
 from keelstate import INT64, STRING
@@ -32,7 +32,7 @@ def flights(by: str) -> Iterator[tuple[str, datetime, int]]:
                 raise ValueError
             airport.encode()  # fails if the input is not UTF-8
             year, month, day, hour, minute = map(int, parts.groups())
-            at, minutes = datetime(year, month, day, hour, minute, tzinfo=timezone.utc), int(delay)
+            at, minutes = datetime(year, month, day, hour, minute, tzinfo=UTC), int(delay)
         except ValueError:
             sys.exit(f"line {rows.line_num} needs an airport in UTF-8, a date like 2001/01/31 18:05 "
                      f"and a delay in whole minutes: {row!r:.200}")
@@ -62,7 +62,7 @@ def run(client: keelstate.Client, args: argparse.Namespace) -> None:
             batch.commit()
 
     batch, start, advanced = owner.batch(), owner.offset("flights"), time.monotonic()
-    today, offset = datetime.min.replace(tzinfo=timezone.utc), 0
+    today, offset = datetime.min.replace(tzinfo=UTC), 0
     for airport, day, minutes in flights(args.by):
         if day < today:
             sys.exit(f"flight {offset + 1} is of an earlier day than the one before it; "

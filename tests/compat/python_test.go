@@ -12,8 +12,13 @@ func TestCompatPythonAPI(t *testing.T) {
 		if b.ClusterVersion < 3 {
 			return // before the Python client
 		}
-		// Debian's Python sees the modules that build/deps.sh installs.
-		cmd := exec.CommandContext(t.Context(), "/usr/bin/python3", "-B", "python_api.py")
+		// When a release is recorded, this runs in its tree, which may have no build/python.sh.
+		python := os.Getenv("KEELSTATE_PYTHON")
+		if python == "" {
+			run(t, exec.CommandContext(t.Context(), "../../build/python.sh"))
+			python = "../../.deps/python/bin/python"
+		}
+		cmd := exec.CommandContext(t.Context(), python, "-B", "python_api.py")
 		cmd.Env = append(os.Environ(), "PYTHONPATH=../../clients/python/src")
 		b.Check(t, "python.txt", strings.Split(strings.TrimSpace(run(t, cmd)), "\n"))
 	})

@@ -15,6 +15,7 @@ import (
 
 	keel "github.com/keelstate/keelstate/client"
 	"github.com/keelstate/keelstate/tests/broker"
+	"github.com/keelstate/keelstate/tests/internal/venv"
 	"github.com/keelstate/keelstate/tests/procs"
 )
 
@@ -146,7 +147,7 @@ func checkKafkaFlights(t *testing.T, c *nodes, b *broker.Broker) {
 	// Each consumer gets the partitioner that its own library does not have.
 	jobs := []*kafkaJob{
 		{name: "go-crc32", program: []string{filepath.Join(binaries, "kafka")}, partition: broker.CRC32},
-		{name: "python-murmur2", program: []string{debianPython, "-B", "../../examples/kafka/daily.py"},
+		{name: "python-murmur2", program: []string{venv.Python(t), "-B", "../../examples/kafka/daily.py"},
 			partition: broker.Murmur2}}
 	each := func(f func(*kafkaJob)) {
 		for _, j := range jobs {

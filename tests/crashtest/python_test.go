@@ -17,14 +17,11 @@ import (
 	"time"
 
 	keel "github.com/keelstate/keelstate/client"
+	"github.com/keelstate/keelstate/tests/internal/venv"
 	"github.com/keelstate/keelstate/tests/procs"
 )
 
-const (
-	// debianPython sees the modules that the Makefile installs. The one on PATH may not.
-	debianPython = "/usr/bin/python3"
-	pythonClient = "../../clients/python"
-)
+const pythonClient = "../../clients/python"
 
 // python runs the tests of clients/python against the installed package.
 type python struct {
@@ -35,10 +32,10 @@ type python struct {
 func installPython(t *testing.T) python {
 	source, p := t.TempDir(), python{installed: t.TempDir()}
 	noError(t, os.CopyFS(source, os.DirFS(pythonClient))) // pip builds in place
-	out, err := exec.CommandContext(t.Context(), debianPython, "-m", "pip", "install",
+	out, err := exec.CommandContext(t.Context(), venv.Python(t), "-m", "pip", "install",
 		"--no-index", "--no-deps", "--no-build-isolation", "--no-cache-dir", "--target", p.installed, source).CombinedOutput()
 	if err != nil {
-		t.Fatalf("installing the Python client (make python installs what it needs): %v\n%s", err, out)
+		t.Fatalf("installing the Python client: %v\n%s", err, out)
 	}
 	for _, types := range []string{"py.typed", "v1/state_pb2.pyi"} {
 		_, err := os.Stat(filepath.Join(p.installed, "keelstate", types))
@@ -49,7 +46,7 @@ func installPython(t *testing.T) python {
 
 // start starts test modules. The result waits for them and reports each test as a subtest.
 func (p python) start(t *testing.T, c *nodes, modules ...string) (finish func()) {
-	cmd := exec.Command(debianPython, append([]string{"-B", pythonClient + "/tests/report.py"}, modules...)...)
+	cmd := exec.Command(venv.Python(t), append([]string{"-B", pythonClient + "/tests/report.py"}, modules...)...)
 	cmd.Env = append(cmd.Environ(), "PYTHONPATH="+p.installed, "PYTHONUTF8=1", "KEELCTL="+c.fleet.KeelctlBinary,
 		"KEELSTATE_ENDPOINTS="+strings.Join(c.endpoints, ","))
 	cmd.Env = append(cmd.Env, p.env...)

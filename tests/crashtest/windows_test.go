@@ -18,6 +18,7 @@ import (
 	"time"
 
 	keel "github.com/keelstate/keelstate/client"
+	"github.com/keelstate/keelstate/tests/internal/venv"
 	"github.com/keelstate/keelstate/tests/procs"
 )
 
@@ -45,7 +46,7 @@ func (j *windowsJob) worker(flags ...string) *windowsWorker {
 	t, w := j.c.t, &windowsWorker{}
 	args := append([]string{"--endpoints", strings.Join(j.c.endpoints, ","), "--keyspace", j.keyspace, "--by", j.by}, flags...)
 	if w.cmd = exec.Command(filepath.Join(binaries, "windows"), args...); j.python {
-		w.cmd = exec.Command(debianPython, append([]string{"-B", "../../examples/windows/windows.py"}, args...)...)
+		w.cmd = exec.Command(venv.Python(t), append([]string{"-B", "../../examples/windows/windows.py"}, args...)...)
 		w.cmd.Env = append(w.cmd.Environ(), "PYTHONPATH="+pythonClient+"/src")
 	}
 	var err error

@@ -6,6 +6,8 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/keelstate/keelstate/tests/internal/venv"
 )
 
 // checkDistances runs a job of testdata on three installed nodes, and compares its sums with the flights report.
@@ -28,7 +30,7 @@ func TestJavaClientFromDistRunsAJob(t *testing.T) {
 	run(t, "mvn", "--batch-mode", "--quiet", repository, "install:install-file", "-Dfile="+jar, "-DpomFile="+pom)
 	t.Chdir(project)
 	run(t, "mvn", "--batch-mode", "--quiet", repository, "-Dkeelstate.version="+packagedVersion(t),
-		"org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies")
+		"org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies")
 	checkDistances(t, "java", "-cp", "target/dependency/*", "Distances.java")
 }
 
@@ -50,11 +52,12 @@ func TestPythonClientRunsAJob(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			project := t.TempDir()
 			run(t, "cp", "testdata/distances.py", project)
+			installer := venv.Python(t)
 			t.Chdir(project)
-			// The environment sees none of Debian's libraries, so the client has to name all that it needs.
+			// The environment starts empty, so the client has to name all that it needs.
 			const python = "venv/bin/python"
-			run(t, debianPython, "-m", "venv", "--without-pip", "venv")
-			run(t, debianPython, "-m", "pip", "--python", python, "install", from.requirement)
+			run(t, installer, "-m", "venv", "--without-pip", "venv")
+			run(t, installer, "-m", "pip", "--python", python, "install", from.requirement)
 			got := run(t, python, "-I", "-c", "import importlib.metadata as m; print(m.version('keelstate'), end='')")
 			if got != pipVersion(from.version) {
 				t.Errorf("version %s is installed, want %s", got, from.version)

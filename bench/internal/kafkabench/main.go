@@ -100,7 +100,7 @@ func (b *bench) fill(ctx context.Context, topic string, partitions int32, n int)
 func (b *bench) measure(ctx context.Context, program, topic, name string, n int) (r result, _ error) {
 	cmd := exec.CommandContext(ctx, os.Args[0], program)
 	if program == "python" {
-		cmd = exec.CommandContext(ctx, "/usr/bin/python3", "-B", "bench/internal/kafkabench/worker.py")
+		cmd = exec.CommandContext(ctx, ".deps/python/bin/python", "-B", "bench/internal/kafkabench/worker.py")
 		cmd.Env = append(cmd.Environ(), "PYTHONPATH=clients/python/src:.deps/kafka-python")
 	}
 	cmd.Args = append(cmd.Args, b.cluster.Endpoints()[0], b.Address, topic, name, fmt.Sprint(n))

@@ -4,7 +4,7 @@ import asyncio
 import inspect
 import sys
 from collections import deque
-from datetime import datetime, timedelta, timezone
+from datetime import datetime, timedelta, UTC
 
 from keelstate import INT32, INT64, STRING, TTL, Client, Error, OutcomeUnknown, aio
 
@@ -68,7 +68,7 @@ class Driver:
     async def watermark(self, ms):
         events = self.client.keyspace("events", STRING)
         await call(events.list, "list", STRING, ttl=TTL(timedelta(hours=1), event_time=True))
-        await call(events.advance_watermark, datetime.fromtimestamp(int(ms) / 1000, timezone.utc))
+        await call(events.advance_watermark, datetime.fromtimestamp(int(ms) / 1000, UTC))
 
     async def metrics(self):
         (scope,) = self.reader.get_metrics_data().resource_metrics[0].scope_metrics

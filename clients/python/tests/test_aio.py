@@ -6,7 +6,7 @@ import itertools
 import unittest
 import weakref
 from contextlib import aclosing, redirect_stdout
-from datetime import datetime, timezone
+from datetime import datetime, UTC
 from pathlib import Path
 
 import keelstate
@@ -68,7 +68,7 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
         self.assertEqual(await timers.due(timeout=0.02), [])
         unwanted.cancel()
         batch = owner.batch().record("p", 0, stock.put_all_op("k", {1: 1, 2: 2}))
-        await (await batch.add(timers.set_op("k", datetime.now(timezone.utc))).start()).wait()
+        await (await batch.add(timers.set_op("k", datetime.now(UTC))).start()).wait()
         await owner.flush()
         self.assertEqual((await copied, [await timers.consume(t) for t in await due]), ([0, 1, 2], [True]))
         self.assertEqual([e async for e in stock.items("k", keelstate.Bounds(before=2), reverse=True)],

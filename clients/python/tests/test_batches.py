@@ -1,5 +1,5 @@
 import pickle
-from datetime import datetime, timedelta, timezone
+from datetime import datetime, timedelta, UTC
 
 from keelstate import (
     BOOL, BYTES, INT32, INT64, STRING, TTL, InvalidArgument, Item, PartlyApplied, PreconditionFailed,
@@ -29,7 +29,7 @@ class Batches(ClusterTest):
         self.assertEqual(self.client.batch().commit().parts, [])
 
     def test_bulk_forms_have_the_event_time(self):
-        start, hour = datetime(2020, 1, 1, tzinfo=timezone.utc), timedelta(hours=1)
+        start, hour = datetime(2020, 1, 1, tzinfo=UTC), timedelta(hours=1)
         value = self.space.value("v", INT64, ttl=TTL(hour, event_time=True))
         self.client.batch().add(value.at(start).set_many_op({"old": 1}),
                                 value.at(start + hour).set_many_op({"new": 2})).start()

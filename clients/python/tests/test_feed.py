@@ -3,7 +3,7 @@
 import dataclasses
 import json
 from contextlib import closing
-from datetime import datetime, timedelta, timezone
+from datetime import datetime, timedelta, UTC
 from unittest import mock
 
 from keelstate import (BYTES, FLOAT64, INT64, JSON, TTL, Bounds, Codec, CursorExpired, Feed, InvalidArgument,
@@ -88,7 +88,7 @@ class Feeds(FeedTest):
         # The TTL counts from the later of two clocks: the shard's, which may lag, and the leader's own.
         written = changes[0].expires - timedelta(hours=1)
         self.assertLessEqual(changes[0].time, written)
-        self.assertLessEqual(written, datetime.now(timezone.utc) + timedelta(seconds=1))
+        self.assertLessEqual(written, datetime.now(UTC) + timedelta(seconds=1))
         mean = self.space.aggregating("a", "mean", INT64, FLOAT64, feed=Feed())
         self.client.commit(mean.add_op("k", 1, 2), self.log.drop_first_op("k", 2),
                            self.log.keep_last_op("k", 0))
@@ -211,7 +211,7 @@ class Feeds(FeedTest):
 
     def test_a_late_write_that_a_shorter_ttl_had_expired(self):
         def at(second):
-            return datetime.fromtimestamp(second, timezone.utc)
+            return datetime.fromtimestamp(second, UTC)
 
         self.space.value("v", INT64, ttl=TTL(timedelta(seconds=10), event_time=True))
         self.space.advance_watermark(at(100))

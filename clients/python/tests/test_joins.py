@@ -1,7 +1,7 @@
 import json
 import random
 from collections import Counter
-from datetime import datetime, timedelta, timezone
+from datetime import datetime, timedelta, UTC
 from unittest import mock
 
 from keelstate import (
@@ -108,7 +108,7 @@ class Joins(ClusterTest):
         self.assertEqual((raised.exception.row.left, [row.left for row in rows]), (b"x", [5]))
 
     def test_a_watermark_sends_waiting_records_first(self):
-        start, hour, rows = datetime(2020, 1, 1, tzinfo=timezone.utc), timedelta(hours=1), []
+        start, hour, rows = datetime(2020, 1, 1, tzinfo=UTC), timedelta(hours=1), []
         join = self.space.join("j", "inner", INT64, INT64, ttl=TTL(hour, event_time=True)).at(start)
         joiner = join.joiner(rows.append, max_delay=60)
         join_all(joiner, join.left("k", 1))

@@ -3,7 +3,7 @@
 import subprocess
 import sys
 from contextlib import closing
-from datetime import datetime, timedelta, timezone
+from datetime import datetime, timedelta, UTC
 from typing import Any
 from unittest import mock
 
@@ -37,7 +37,7 @@ os._exit(0)
 
 
 def second(n: int) -> datetime:
-    return datetime.fromtimestamp(n, timezone.utc)
+    return datetime.fromtimestamp(n, UTC)
 
 
 class Long(ClusterTest):

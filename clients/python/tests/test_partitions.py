@@ -2,7 +2,7 @@
 
 import asyncio
 import json
-from datetime import datetime, timedelta, timezone
+from datetime import datetime, timedelta, UTC
 from unittest import mock
 
 from keelstate import (
@@ -14,7 +14,7 @@ from support import ROOT, ClusterTest, NodeTest, golden, keelctl
 
 
 def day(number):
-    return datetime(2026, 1, number, tzinfo=timezone.utc)
+    return datetime(2026, 1, number, tzinfo=UTC)
 
 
 def key_of(owner):

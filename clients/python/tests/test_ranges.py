@@ -1,7 +1,7 @@
 """Parts of maps, the ends of lists, and the watermark."""
 
 import itertools
-from datetime import datetime, timedelta, timezone
+from datetime import datetime, timedelta, UTC
 from unittest import mock
 
 from keelstate import BYTES, INT64, STRING, TTL, Bounds, InvalidArgument, tuple_of
@@ -56,7 +56,7 @@ class Ranges(ClusterTest):
     def test_watermark(self):
         self.space.value("v", INT64, ttl=TTL(timedelta(hours=1), event_time=True))
         self.assertIsNone(self.space.watermark())
-        self.space.advance_watermark(noon := datetime(2026, 1, 1, 12, tzinfo=timezone.utc))
+        self.space.advance_watermark(noon := datetime(2026, 1, 1, 12, tzinfo=UTC))
         self.assertEqual(self.space.watermark(), noon)
 
     def test_bad_input(self):

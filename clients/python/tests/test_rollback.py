@@ -1,13 +1,13 @@
 import json
 from collections.abc import Callable
-from datetime import datetime, timedelta, timezone
+from datetime import datetime, timedelta, UTC
 from typing import Any
 from unittest import mock
 
 from keelstate import INT64, STRING, TTL, Client, Error, Fold
 from support import ClusterTest, keelctl
 
-NOON = datetime(2026, 1, 1, 12, tzinfo=timezone.utc)
+NOON = datetime(2026, 1, 1, 12, tzinfo=UTC)
 
 
 class Rollback(ClusterTest):

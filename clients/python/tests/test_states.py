@@ -1,6 +1,6 @@
 import io
 from contextlib import closing, redirect_stdout, suppress
-from datetime import datetime, timedelta, timezone
+from datetime import datetime, timedelta, UTC
 from pathlib import Path
 from unittest import mock
 
@@ -112,7 +112,7 @@ class States(ClusterTest):
             total.get("k")
 
     def test_watermark_reaches_every_shard(self):
-        start, hour, keys = datetime(2020, 1, 1, tzinfo=timezone.utc), timedelta(hours=1), list("abcdefghij")
+        start, hour, keys = datetime(2020, 1, 1, tzinfo=UTC), timedelta(hours=1), list("abcdefghij")
         value = self.space.value("v", STRING, ttl=TTL(hour, event_time=True))
         for key in keys:
             value.at(start).set(key, key)
@@ -162,7 +162,7 @@ class States(ClusterTest):
             with self.fails("invalid_argument", text, InvalidArgument):
                 mistake()
         with self.fails("undeclared_state"):
-            self.space.advance_watermark(datetime.now(timezone.utc))
+            self.space.advance_watermark(datetime.now(UTC))
         with mock.patch("os.getpid", return_value=0), self.fails("closed", "fork"):
             log.add("k", "x")
         self.client.close()

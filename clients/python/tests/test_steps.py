@@ -1,4 +1,4 @@
-from datetime import datetime, timedelta, timezone
+from datetime import datetime, timedelta, UTC
 from unittest import mock
 
 from keelstate import INT64, TTL
@@ -8,7 +8,7 @@ from support import ClusterTest
 class Steps(ClusterTest):
     def test_all_steps_of_a_call_share_its_deadline(self):
         self.space.value("v", INT64, ttl=TTL(timedelta(days=1), event_time=True))
-        timers, now = self.space.event_timers("t"), datetime.now(timezone.utc)
+        timers, now = self.space.event_timers("t"), datetime.now(UTC)
         connection, given, latest = self.client._api.connection, [], 0
         deadline = connection.deadline
         for call in (lambda: self.space.advance_watermark(now), self.space.watermark, lambda: timers.due(now),

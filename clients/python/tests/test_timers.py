@@ -1,12 +1,12 @@
 """Timers in event time and processing time."""
 
-from datetime import datetime, timedelta, timezone
+from datetime import datetime, timedelta, timezone, UTC
 from unittest import mock
 
 from keelstate import INT64, InvalidArgument, PreconditionFailed
 from support import ClusterTest
 
-NOON = datetime(2026, 1, 1, 12, tzinfo=timezone.utc)
+NOON = datetime(2026, 1, 1, 12, tzinfo=UTC)
 MS = timedelta(milliseconds=1)
 
 
@@ -31,8 +31,8 @@ class Timers(ClusterTest):
         self.assertEqual(len(timers.due(NOON + 19 * MS, limit=3)), 3)
         half = self.client.share(1, 2)
         self.assertEqual(timers.due(NOON + 19 * MS, key_groups=half), [t for t in due if t.key_group in half])
-        self.assertEqual(timers.due(datetime.min.replace(tzinfo=timezone.utc)), [])
-        self.assertEqual(set(timers.scan()), set(timers.due(datetime.max.replace(tzinfo=timezone.utc))))
+        self.assertEqual(timers.due(datetime.min.replace(tzinfo=UTC)), [])
+        self.assertEqual(set(timers.scan()), set(timers.due(datetime.max.replace(tzinfo=UTC))))
         timers.namespace("w").delete("key 0", NOON)
         timers.set("late", NOON - MS / 2)
         self.assertEqual([(t.key, t.namespace, t.time) for t in timers.due(NOON)], [("late", None, NOON)])
@@ -50,10 +50,10 @@ class Timers(ClusterTest):
         self.assertEqual((fired.get("a"), timers.due(NOON)), (1, []))
 
     def test_processing_time(self):
-        timers, now = self.space.processing_timers("t"), datetime.now(timezone.utc)
+        timers, now = self.space.processing_timers("t"), datetime.now(UTC)
         timers.set("tomorrow", now + timedelta(days=1))
         self.assertEqual((timers.due(timeout=0), timers.due(timeout=0.05)), ([], []))
-        timers.set("soon", datetime.now(timezone.utc) + 200 * MS)
+        timers.set("soon", datetime.now(UTC) + 200 * MS)
         (timer,) = timers.due()
         self.assertEqual((timer.key, timers.consume(timer), timers.due(timeout=0)), ("soon", True, []))
 

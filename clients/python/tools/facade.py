@@ -45,7 +45,7 @@ DIFFERENCES = {
     r"from typing import (Any, )?": "from typing import Any, ",
     r"from \._batch ": r"from ._asynciter import AsyncItems\n\g<0>",
     r"import Waiter, each, run": "import LoopWaiter",
-    r"\bGenerator\[([^\n]*), None, None\]": r"AsyncGenerator[\1, None]",
+    r"\bGenerator\[": "AsyncGenerator[",
     r"\beach\(": "AsyncItems(",
     r"class OwnedBatch\(.*?(?=\n\n\n)": r"\g<0>" + OWNED_BATCH,
     r"(class Client:.*?)Threads": r"\1Tasks",

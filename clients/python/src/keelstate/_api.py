@@ -2,7 +2,6 @@
 
 import threading
 from collections.abc import Awaitable, Callable, Iterable, Sequence
-from typing import TypeVar
 
 from google.protobuf.message import Message
 
@@ -12,7 +11,6 @@ from ._errors import Error, invalid
 from ._intercept import interceptor
 from ._interrupts import close_aside
 from ._keygroups import key_hashes
-from ._link import M
 from ._operations import Query
 from ._reader import Read
 from ._routed import Routed
@@ -23,8 +21,6 @@ from ._wire import fields
 from ._writer import Writer
 from .v1 import cluster_pb2, common_pb2, nonkeyed_pb2
 from .v1 import state_pb2 as pb
-
-T = TypeVar("T")
 
 
 class Api:
@@ -41,12 +37,12 @@ class Api:
         self.declarations: dict[int, common_pb2.Declaration] = {}  # as they were when last seen
         self._closing = threading.Lock()
 
-    async def blocking(self, call: Callable[[], T]) -> T:
+    async def blocking[T](self, call: Callable[[], T]) -> T:
         self.connection.check_process()
         return await self.waiter.call(call)
 
-    async def call(self, method: str, request: Message, reply: type[M], writes: bool = False,
-                   deadline: float | None = None) -> M:
+    async def call[M: Message](self, method: str, request: Message, reply: type[M], writes: bool = False,
+                               deadline: float | None = None) -> M:
         deadline = deadline or self.connection.deadline()  # before the call waits for a thread
         return await self.blocking(lambda: self.connection.call(method, request, reply, deadline, writes))
 
@@ -84,7 +80,7 @@ class Api:
         await read.run(deadline)
         return read
 
-    async def ask(self, query: Query[T]) -> T:
+    async def ask[T](self, query: Query[T]) -> T:
         if call := interceptor(self):
             return query._decode(call.read(query._encoded, query._hashes))
         deadline = self.connection.deadline()

@@ -3,14 +3,12 @@
 import asyncio
 from collections.abc import AsyncGenerator, Iterable, Iterator
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 
 from ._errors import Error
 
-T = TypeVar("T")
 
-
-async def _next_page(pages: AsyncGenerator[Iterable[T], None]) -> Iterable[T] | None:
+async def _next_page[T](pages: AsyncGenerator[Iterable[T]]) -> Iterable[T] | None:
     return await anext(pages, None)
 
 
@@ -20,14 +18,14 @@ def _mark_retrieved(task: asyncio.Task[Any]) -> None:
         task.exception()
 
 
-class AsyncItems(AsyncGenerator[T, None]):
+class AsyncItems[T](AsyncGenerator[T]):
     """Yields the items of pages. A cancelled wait for the next one loses nothing, and may be repeated.
 
     A cancellation would end a plain generator, which then looks complete. So a task of its own reads each
     page, and the next call takes up the wait for it.
     """
 
-    def __init__(self, pages: AsyncGenerator[Iterable[T], None]) -> None:
+    def __init__(self, pages: AsyncGenerator[Iterable[T]]) -> None:
         self._pages = pages
         self._items: Iterator[T] = iter(())
         self._reading: asyncio.Task[Iterable[T] | None] | None = None

@@ -13,7 +13,7 @@ from ._errors import Error
 from ._feed import FeedPage, Start
 from ._groups import share, watermark_of
 from ._intercept import interceptor
-from ._join import JoinCore, JoinerCore, JoinRow, L
+from ._join import JoinCore, JoinerCore, JoinRow
 from ._joinsend import JoinRecord
 from ._joinwrite import JoinWrite, deliver, prepare
 from ._keyspace import TTL, Feed, KeyspaceCore
@@ -26,14 +26,14 @@ from ._partitions import declare_partitions, forget_partitions, reset_partition
 from ._ranges import Bounds
 from ._readbatch import ReadBatchCore
 from ._states import (
-    AppendingCore, Item, K, KeyItem, ListCore, MapCore, R, ScanItem, SingleCore, StateCore, U, V, ValueCore)
+    AppendingCore, Item, KeyItem, ListCore, MapCore, ScanItem, SingleCore, StateCore, ValueCore)
 from ._survey import Partition
 from ._timers import Timer, TimersCore
 from ._waiting import Waiter, each, run
 from .v1 import nonkeyed_pb2, state_pb2
 
 
-class _State(StateCore[K, V, R]):
+class _State[K, V, R](StateCore[K, V, R]):
     def clear(self, key: K) -> None:
         """Remove all that the key has in this handle's namespace."""
         run(self._write(self.clear_op(key)))
@@ -46,7 +46,7 @@ class _State(StateCore[K, V, R]):
         return run(watermark_of(self._api, self._id))
 
     def scan(self, *, key_groups: range | None = None, all_namespaces: bool = False,
-             limit: int | None = None) -> Generator[ScanItem[K, R], None, None]:
+             limit: int | None = None) -> Generator[ScanItem[K, R]]:
         """Yield all that the state holds in this handle's namespace, in the order of key groups.
 
         Each shard is seen at one instant. After a failover, split or merge the scan resumes at a later
@@ -55,12 +55,12 @@ class _State(StateCore[K, V, R]):
         return each(self._scan(self._scan_item, key_groups, all_namespaces, limit))
 
     def scan_keys(self, *, key_groups: range | None = None, all_namespaces: bool = False,
-                  limit: int | None = None) -> Generator[KeyItem[K], None, None]:
+                  limit: int | None = None) -> Generator[KeyItem[K]]:
         """Yield each key and namespace once, as scan does."""
         return each(self._scan(self._key_item, key_groups, all_namespaces, limit, keys_only=True))
 
 
-class _Single(SingleCore[K, V, R], _State[K, V, R]):
+class _Single[K, V, R](SingleCore[K, V, R], _State[K, V, R]):
     def get(self, key: K) -> R | None:
         """Return the value, or None if there is none."""
         if call := interceptor(self._api):
@@ -73,7 +73,7 @@ class _Single(SingleCore[K, V, R], _State[K, V, R]):
 
     def watch(self, *, cursor: str | None = None, start: Start = "now",
               key_groups: range | None = None,
-              keep_undecodable: bool = False) -> Generator[FeedPage[K, None, R], None, None]:
+              keep_undecodable: bool = False) -> Generator[FeedPage[K, None, R]]:
         """Yield the pages of the change feed, of all namespaces, across failovers, splits and merges.
 
         It continues after the `cursor` of a page. Without one it begins at `start`: "now" with an empty
@@ -89,7 +89,7 @@ class _Single(SingleCore[K, V, R], _State[K, V, R]):
         return run(self._api.ask(self.load_op(key)))
 
 
-class _Appending(AppendingCore[K, V, R], _State[K, V, R]):
+class _Appending[K, V, R](AppendingCore[K, V, R], _State[K, V, R]):
     def add(self, key: K, *elements: V) -> None:
         """Append the elements to a list, or fold them into a result, atomically."""
         run(self._write(self.add_op(key, *elements)))
@@ -99,7 +99,7 @@ class _Appending(AppendingCore[K, V, R], _State[K, V, R]):
         run(self._write(self.merge_namespaces_op(key, *sources)))
 
 
-class Value(ValueCore[K, V], _Single[K, V, V]):
+class Value[K, V](ValueCore[K, V], _Single[K, V, V]):
     """One value per key."""
 
     def set(self, key: K, value: V) -> None:
@@ -114,11 +114,11 @@ class Value(ValueCore[K, V], _Single[K, V, V]):
         return run(self._compare_and_set(key, expected, value))
 
 
-class Fold(_Single[K, V, R], _Appending[K, V, R]):
+class Fold[K, V, R](_Single[K, V, R], _Appending[K, V, R]):
     """Reducing or Aggregating state: add elements, and get the function's result."""
 
 
-class List(ListCore[K, V], _Appending[K, V, V]):
+class List[K, V](ListCore[K, V], _Appending[K, V, V]):
     """A list per key."""
 
     def get(self, key: K) -> list[V]:
@@ -146,7 +146,7 @@ class List(ListCore[K, V], _Appending[K, V, V]):
 
     def watch(self, *, cursor: str | None = None, start: Start = "now",
               key_groups: range | None = None,
-              keep_undecodable: bool = False) -> Generator[FeedPage[K, None, V], None, None]:
+              keep_undecodable: bool = False) -> Generator[FeedPage[K, None, V]]:
         """Yield the pages of the change feed, as Value.watch does."""
         return each(self._watch(None, self._values, cursor, start, key_groups, keep_undecodable))
 
@@ -159,7 +159,7 @@ class List(ListCore[K, V], _Appending[K, V, V]):
         return run(self._api.ask(self._is_empty_op(key)))
 
 
-class Map(MapCore[K, U, V], _State[K, V, tuple[U, V | None]]):
+class Map[K, U, V](MapCore[K, U, V], _State[K, V, tuple[U, V | None]]):
     """A map per key. The value None is an entry that is present and null."""
 
     def get(self, key: K, user_key: U) -> V | None:
@@ -179,7 +179,7 @@ class Map(MapCore[K, U, V], _State[K, V, tuple[U, V | None]]):
         return run(self._api.ask(self._is_empty_op(key)))
 
     def items(self, key: K, bounds: Bounds[U] | None = None, *, reverse: bool = False,
-              limit: int | None = None) -> Generator[tuple[U, V | None], None, None]:
+              limit: int | None = None) -> Generator[tuple[U, V | None]]:
         """Yield the entries in order. Bounds mean the same in both directions.
 
         With only a key, each page of 10,000 entries or 4 MiB is from one instant. Otherwise all of it is,
@@ -189,7 +189,7 @@ class Map(MapCore[K, U, V], _State[K, V, tuple[U, V | None]]):
 
     def watch(self, *, cursor: str | None = None, start: Start = "now",
               key_groups: range | None = None,
-              keep_undecodable: bool = False) -> Generator[FeedPage[K, U, V], None, None]:
+              keep_undecodable: bool = False) -> Generator[FeedPage[K, U, V]]:
         """Yield the pages of the change feed, as Value.watch does."""
         return each(
             self._watch(self._user_keys, self._values, cursor, start, key_groups, keep_undecodable))
@@ -211,7 +211,7 @@ class Map(MapCore[K, U, V], _State[K, V, tuple[U, V | None]]):
         run(self._write(self.remove_op(key, *user_keys)))
 
 
-class Joiner(JoinerCore[K, L, R]):
+class Joiner[K, L, R](JoinerCore[K, L, R]):
     """Batches records by key and delivers each row once. One thread or task uses it at a time.
 
     After any error, also one from `emit`, repeat the call: it continues at the same row.
@@ -227,7 +227,7 @@ class Joiner(JoinerCore[K, L, R]):
         run(self._flush())
 
 
-class Join(JoinCore[K, L, R]):
+class Join[K, L, R](JoinCore[K, L, R]):
     """Joins two streams of records by key, on the shards."""
 
     def joiner(self, emit: Callable[[JoinRow[K, L, R]], object], *, max_records: int = 1000,
@@ -255,7 +255,7 @@ class Join(JoinCore[K, L, R]):
         run(self._recover(emit, key_groups))
 
 
-class _Timers(TimersCore[K]):
+class _Timers[K](TimersCore[K]):
     def set(self, key: K, time: datetime) -> None:
         """Set a timer. A key has at most one for each namespace and time."""
         run(self._state._write(self.set_op(key, time)))
@@ -269,12 +269,12 @@ class _Timers(TimersCore[K]):
         return run(self._consume(timer))
 
     def scan(self, *, key_groups: range | None = None,
-             limit: int | None = None) -> Generator[Timer[K], None, None]:
+             limit: int | None = None) -> Generator[Timer[K]]:
         """Yield the timers of all namespaces, due or not, by key group and time."""
         return each(self._scan(key_groups, limit))
 
 
-class EventTimers(_Timers[K]):
+class EventTimers[K](_Timers[K]):
     """Timers that are due when a worker's watermark reaches them."""
 
     def due(self, watermark: datetime | None, *, key_groups: range | None = None,
@@ -287,7 +287,7 @@ class EventTimers(_Timers[K]):
         return run(self._due_by(watermark, key_groups, limit))
 
 
-class ProcessingTimers(_Timers[K]):
+class ProcessingTimers[K](_Timers[K]):
     """Timers that are due when their shard's clock reaches them."""
 
     def due(self, *, key_groups: range | None = None, limit: int = 1000,
@@ -299,10 +299,10 @@ class ProcessingTimers(_Timers[K]):
         return run(self._due_within(timeout, key_groups, limit))
 
 
-class Owner(OwnerCore[K]):
+class Owner[K](OwnerCore[K]):
     """A worker's hold on some key groups of a job. Its writes to one that another has raise Fenced."""
 
-    def batch(self) -> "OwnedBatch":
+    def batch(self) -> OwnedBatch:
         """Return an empty batch that applies only while this worker is the owner."""
         return OwnedBatch(self)
 
@@ -343,7 +343,7 @@ class Owner(OwnerCore[K]):
         run(reset_partition(self, partition, offset))
 
 
-class Job(JobCore[K]):
+class Job[K](JobCore[K]):
     """Has an owner and a source position for each key group."""
 
     def acquire(self, key_groups: range | None = None, *, label: str = "") -> Owner[K]:
@@ -375,34 +375,34 @@ class Job(JobCore[K]):
         return run(self._advance_watermark())
 
 
-class Keyspace(KeyspaceCore[K]):
+class Keyspace[K](KeyspaceCore[K]):
     """States with one key type. Each method opens a state, and declares it if it is new.
 
     A `ttl` or `feed` replaces that of an existing state; without one the state keeps its own.
     """
 
-    def value(self, name: str, values: Codec[V], *, ttl: TTL | None = None,
-              feed: Feed | None = None) -> Value[K, V]:
+    def value[V](self, name: str, values: Codec[V], *, ttl: TTL | None = None,
+                 feed: Feed | None = None) -> Value[K, V]:
         """Open a state with one value per key."""
         return Value(*run(self._value(name, values, ttl, feed)), values, values)
 
-    def list(self, name: str, elements: Codec[V], *, ttl: TTL | None = None,
-             feed: Feed | None = None) -> List[K, V]:
+    def list[V](self, name: str, elements: Codec[V], *, ttl: TTL | None = None,
+                feed: Feed | None = None) -> List[K, V]:
         """Open a state with a list per key."""
         return List(*run(self._list(name, elements, ttl, feed)), elements)
 
-    def map(self, name: str, user_keys: Codec[U], values: Codec[V], *, ttl: TTL | None = None,
-            feed: Feed | None = None) -> Map[K, U, V]:
+    def map[U, V](self, name: str, user_keys: Codec[U], values: Codec[V], *, ttl: TTL | None = None,
+                  feed: Feed | None = None) -> Map[K, U, V]:
         """Open a state with a map per key, ordered by user key."""
         return Map(*run(self._map(name, user_keys, values, ttl, feed)), user_keys, values)
 
-    def reducing(self, name: str, function: str, elements: Codec[V], *, ttl: TTL | None = None,
-                 feed: Feed | None = None) -> Fold[K, V, V]:
+    def reducing[V](self, name: str, function: str, elements: Codec[V], *, ttl: TTL | None = None,
+                    feed: Feed | None = None) -> Fold[K, V, V]:
         """The functions are sum, min, max, first, last, concat, bit-and and bit-or."""
         return Fold(*run(self._reducing(name, function, elements, ttl, feed)), elements, elements)
 
-    def aggregating(self, name: str, function: str, elements: Codec[V], result: Codec[R], *,
-                    ttl: TTL | None = None, feed: Feed | None = None) -> Fold[K, V, R]:
+    def aggregating[V, R](self, name: str, function: str, elements: Codec[V], result: Codec[R], *,
+                          ttl: TTL | None = None, feed: Feed | None = None) -> Fold[K, V, R]:
         """The functions are count, sum, min, max, mean, variance, distinct, quantiles(q,...) and topk(k)."""
         return Fold(*run(self._aggregating(name, function, elements, result, ttl, feed)), elements, result)
 
@@ -418,8 +418,8 @@ class Keyspace(KeyspaceCore[K]):
         """Open timers that the cluster's clocks make due."""
         return ProcessingTimers(*run(self._processing_timers(name)))
 
-    def join(self, name: str, kind: str, left: Codec[L], right: Codec[R], *,
-             ttl: TTL | None = None) -> Join[K, L, R]:
+    def join[L, R](self, name: str, kind: str, left: Codec[L], right: Codec[R], *,
+                   ttl: TTL | None = None) -> Join[K, L, R]:
         """The kinds are inner, left, right and full. Give all clients the same kind and codecs."""
         return Join(run(self._join(name, kind, left, right, ttl)), self._name, kind, left, right)
 
@@ -445,7 +445,7 @@ class Keyspace(KeyspaceCore[K]):
         run(self._advance_watermark(event_time))
 
 
-class Mirror(MirrorCore[K, V]):
+class Mirror[K, V](MirrorCore[K, V]):
     """Reads make no network call, and never show a part of a write. Do not modify the values.
 
     They fail while the cluster refuses the mirror, for example because the map has other types now.
@@ -463,7 +463,7 @@ class Mirror(MirrorCore[K, V]):
         self.close()
 
 
-class Broadcast(BroadcastCore[K, V]):
+class Broadcast[K, V](BroadcastCore[K, V]):
     """Writes return their revision. The value None is an entry that is present and null.
 
     Reads come from one node's memory and are never older than what this client has seen.
@@ -499,7 +499,7 @@ class Broadcast(BroadcastCore[K, V]):
         return run(self._entries(linearizable))
 
     def watch(self, *,
-              on_error: Callable[[Error], object] | None = None) -> Generator[Update[K, V], None, None]:
+              on_error: Callable[[Error], object] | None = None) -> Generator[Update[K, V]]:
         """Yield a full copy and then every write in order, across node failures.
 
         Another full copy follows a rollback, or comes if the reader falls too far behind.
@@ -516,7 +516,7 @@ class Broadcast(BroadcastCore[K, V]):
         return mirror
 
 
-class OperatorList(OperatorListCore[V]):
+class OperatorList[V](OperatorListCore[V]):
     """A list for each subtask. Writes return their revision, and reads are linearizable."""
 
     def get(self, subtask: int) -> list[V]:
@@ -605,16 +605,16 @@ class Client:
                  meter_provider: MeterProvider | None = None) -> None:
         self._api = connect(endpoints, certs_dir, timeout, meter_provider, Waiter(), direct=direct)
 
-    def keyspace(self, name: str, keys: Codec[K]) -> Keyspace[K]:
+    def keyspace[K](self, name: str, keys: Codec[K]) -> Keyspace[K]:
         """Return a handle for the states whose keys have this codec. It makes no network call."""
         return Keyspace(self._api, name, keys)
 
-    def broadcast(self, name: str, keys: Codec[K], values: Codec[V]) -> Broadcast[K, V]:
+    def broadcast[K, V](self, name: str, keys: Codec[K], values: Codec[V]) -> Broadcast[K, V]:
         """Return a broadcast map. Its first write declares it."""
         return Broadcast(self._api, name, keys, values)
 
-    def operator_list(self, name: str, elements: Codec[V], *, parallelism: int | None = None,
-                      distribution: str = "split") -> OperatorList[V]:
+    def operator_list[V](self, name: str, elements: Codec[V], *, parallelism: int | None = None,
+                         distribution: str = "split") -> OperatorList[V]:
         """Open an operator list. With a parallelism, declare it as split or union if it is new.
 
         Another parallelism than the list's redistributes it atomically, and earlier handles are refused.

@@ -4,7 +4,7 @@ import reprlib
 from collections.abc import AsyncGenerator, Callable, Generator, Iterable, Iterator, Mapping
 from contextlib import aclosing, suppress
 from dataclasses import dataclass
-from typing import Any, Generic
+from typing import Any
 
 import grpc
 
@@ -14,14 +14,13 @@ from ._errors import Error, check_texts, entries_of, invalid
 from ._fork import using_grpc
 from ._interrupts import uninterrupted
 from ._link import Attempt, Link
-from ._states import K, V
 from .v1 import nonkeyed_pb2 as pb
 
 _WATCH_RETRY_SECONDS = 0.5
 
 
 @dataclass(frozen=True)
-class Update(Generic[K, V]):
+class Update[K, V]:
     """One write, or with `full` a copy that replaces all that came before."""
 
     revision: int
@@ -39,7 +38,7 @@ def _join_pages(stream: Iterator[pb.BroadcastPage]) -> pb.BroadcastPage:
     return whole
 
 
-class BroadcastCore(Generic[K, V]):
+class BroadcastCore[K, V]:
     def __init__(self, api: Api, name: str, keys: Codec[K], values: Codec[V]) -> None:
         check_codecs(keys=keys, values=values)
         check_texts(name=name)
@@ -70,7 +69,7 @@ class BroadcastCore(Generic[K, V]):
         return self._update(page).entries
 
     async def _watch(
-            self, on_error: Callable[[Error], object] | None) -> AsyncGenerator[Iterable[Update[K, V]], None]:
+            self, on_error: Callable[[Error], object] | None) -> AsyncGenerator[Iterable[Update[K, V]]]:
         async with aclosing(self._api.waiter.iterate(self._pages(on_error is not None))) as pages:
             async for page in pages:
                 errors = [page] if isinstance(page, Error) else []
@@ -83,7 +82,7 @@ class BroadcastCore(Generic[K, V]):
                 yield updates
 
     def _pages(self, tolerant: bool,
-               deadline: float | None = None) -> Generator[pb.BroadcastPage | Error, None, None]:
+               deadline: float | None = None) -> Generator[pb.BroadcastPage | Error]:
         """Yield whole revisions, and a report each second. If `tolerant`, yield errors too, and go on."""
         after: pb.Revision | None = None
         while True:

@@ -6,11 +6,10 @@ import reprlib
 import struct
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from ._errors import invalid
 
-T = TypeVar("T")
 
 _SIGN = 1 << 63
 _ALL_BITS = (1 << 64) - 1
@@ -19,7 +18,7 @@ _CANONICAL_NAN = 0x7FF8 << 48
 _JSON_ESCAPES = {ord(c): f"\\u{ord(c):04x}" for c in "<>&\u2028\u2029"}
 
 
-class Codec(Generic[T]):
+class Codec[T]:
     """Converts between Python values and the bytes of a declared type, such as "json"."""
 
     def __init__(self, type_name: str, encode: Callable[[T], bytes], decode: Callable[[bytes], T]) -> None:
@@ -43,7 +42,7 @@ class Codec(Generic[T]):
             raise invalid(f"cannot decode {reprlib.repr(data)} as {self.type_name}: {e}") from e
 
 
-class _Bulk(Codec[T]):
+class _Bulk[T](Codec[T]):
     """Encodes many values of exactly one class without a Python call for each."""
 
     def __init__(self, plain: Codec[T], exact: type, bulk: Callable[[Sequence[T]], list[bytes]]) -> None:
@@ -57,7 +56,7 @@ class _Bulk(Codec[T]):
         return super()._encode_all(values)
 
 
-def _expect(value: T, *types: type) -> T:
+def _expect[T](value: T, *types: type) -> T:
     if not isinstance(value, types) or isinstance(value, bool) and bool not in types:
         raise TypeError(f"expected {types[0].__name__}, got {type(value).__name__}")
     return value

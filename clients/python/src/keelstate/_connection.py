@@ -7,7 +7,6 @@ import weakref
 from collections.abc import Callable
 from contextlib import closing, suppress
 from functools import partial
-from typing import TypeVar
 
 import grpc
 from google.protobuf.message import Message
@@ -16,7 +15,7 @@ from ._era import Eras
 from ._errors import Error, closed, from_detail
 from ._fork import using_grpc
 from ._interrupts import held, uninterrupted
-from ._link import MAX_MESSAGE_BYTES, Attempt, Link, M
+from ._link import MAX_MESSAGE_BYTES, Attempt, Link
 from ._metrics import Metrics, Operation
 from ._outage import Outage
 from ._paths import PATH_FAILURES, Paths
@@ -28,7 +27,6 @@ from ._tls import Certificates
 from ._waiting import Signal, block
 from .v1.common_pb2 import ErrorDetail
 
-T = TypeVar("T")
 
 ATTEMPT_SECONDS = 5.0
 _TOPOLOGY_SECONDS = 30.0
@@ -80,15 +78,15 @@ class Connection:
         with self._lock:
             self.revision, self.barrier = max(self.revision, revision), max(self.barrier, barrier)
 
-    def call(self, method: str, request: Message, reply: type[M],
-             deadline: float | None = None, writes: bool = False, also: tuple[str, ...] = ()) -> M:
+    def call[M: Message](self, method: str, request: Message, reply: type[M], deadline: float | None = None,
+                         writes: bool = False, also: tuple[str, ...] = ()) -> M:
         if request.ByteSize() > MAX_MESSAGE_BYTES:
             raise Error("too_large", "the request has more than 16 MiB; split it")
         return self.run(lambda attempt: attempt.call(method, request, reply), deadline, writes, also,
                         _STEPS.get(method, "control"))
 
-    def run(self, send: Callable[[Attempt], T], deadline: float | None = None, writes: bool = False,
-            also: tuple[str, ...] = (), operation: Operation | None = "control") -> T:
+    def run[T](self, send: Callable[[Attempt], T], deadline: float | None = None, writes: bool = False,
+               also: tuple[str, ...] = (), operation: Operation | None = "control") -> T:
         """Repeat send until a node decides it or the deadline passes. `also` has more reasons to retry."""
         deadline = deadline or self.deadline()
         with self.metrics.call(operation if operation == "control" else None):
@@ -96,7 +94,7 @@ class Connection:
                 self._learn_topology(Retries(operation, deadline))
             return self._retry(send, Retries(operation, deadline, writes, also))
 
-    def _retry(self, send: Callable[[Attempt], T], retries: Retries) -> T:
+    def _retry[T](self, send: Callable[[Attempt], T], retries: Retries) -> T:
         seconds = ATTEMPT_SECONDS
         while True:
             try:

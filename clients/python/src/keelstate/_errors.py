@@ -3,10 +3,9 @@
 import re
 import reprlib
 from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
-from google.protobuf import any_pb2, empty_pb2
-from google.protobuf import unknown_fields  # type: ignore[attr-defined]  # the stubs lack this module
+from google.protobuf import any_pb2, empty_pb2, unknown_fields
 
 from ._log import printable
 from .v1 import common_pb2
@@ -14,8 +13,6 @@ from .v1 import common_pb2
 if TYPE_CHECKING:
     from ._batch import Result
 
-K = TypeVar("K")
-V = TypeVar("V")
 
 _STATUS_DETAILS = 3  # the field number of google.rpc.Status.details
 # gRPC reports a failed handshake as unavailable, with the cause only in its text.
@@ -43,7 +40,7 @@ class Error(Exception):
     of each part. `ordinal` is the position in its batch of the mutation or condition at fault, if one is.
     """
 
-    result: "Result | None" = None
+    result: Result | None = None
     ordinal: int | None = None
 
     def __init__(self, reason: str, message: str, field: str = "") -> None:
@@ -151,7 +148,7 @@ def check_texts(**texts: object) -> None:
             raise invalid(f"use a str, not {reprlib.repr(text)}", field)
 
 
-def entries_of(entries: Mapping[K, V]) -> Iterable[tuple[K, V]]:
+def entries_of[K, V](entries: Mapping[K, V]) -> Iterable[tuple[K, V]]:
     if not hasattr(entries, "items"):
         raise invalid(f"use a dict, not {reprlib.repr(entries)}", "entries")
     return entries.items()
@@ -175,8 +172,9 @@ def from_detail(detail: common_pb2.ErrorDetail, unknown: bool = False) -> Error:
 def node_detail(error: Any) -> common_pb2.ErrorDetail | None:
     """Return what a node has said in a grpc.RpcError."""
     status = dict(error.trailing_metadata() or ()).get("grpc-status-details-bin", b"")
-    for field in unknown_fields.UnknownFieldSet(empty_pb2.Empty.FromString(status)):
-        detail = common_pb2.ErrorDetail()
+    fields = unknown_fields.UnknownFieldSet(empty_pb2.Empty.FromString(status))
+    for index in range(len(fields)):
+        field, detail = fields[index], common_pb2.ErrorDetail()
         if field.field_number == _STATUS_DETAILS and any_pb2.Any.FromString(field.data).Unpack(detail):
             return detail
     return None

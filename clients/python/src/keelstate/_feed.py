@@ -4,7 +4,7 @@ from collections.abc import AsyncGenerator, Iterable
 from contextlib import aclosing
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any, Generic, Literal, TypeVar
+from typing import Any, Literal
 
 from ._codecs import Codec
 from ._cursor import Cursor, Phase
@@ -14,9 +14,6 @@ from ._times import time_of
 from ._undecodable import shown, undecodable
 from .v1 import jobs_pb2
 
-K = TypeVar("K")
-U = TypeVar("U")
-V = TypeVar("V")
 
 Start = Literal["now", "oldest", "content"]
 Op = Literal["reset", "set", "clear", "append", "put", "remove", "remove-range", "drop-first", "keep-last"]
@@ -36,7 +33,7 @@ class Undecodable:
 
 
 @dataclass(frozen=True)
-class Change(Generic[K, U, V]):
+class Change[K, U, V]:
     """An event of a change feed. What its `op` does not have is None.
 
     A "reset" has no key. It says to discard all of `key_group`, whose content is sent again.
@@ -67,7 +64,7 @@ class Change(Generic[K, U, V]):
 
 
 @dataclass(frozen=True)
-class FeedPage(Generic[K, U, V]):
+class FeedPage[K, U, V]:
     """Changes in order within each key group. An idle feed gives a page without any about once a second.
 
     `caught_up` says that each key group has been read to its end since the reader began, and since its last
@@ -93,8 +90,8 @@ class FeedPage(Generic[K, U, V]):
         return any(run.phase == Phase.PARTIAL for run in self._cursor.runs)
 
 
-def _change(wire: jobs_pb2.Change, keys: Codec[K], user_keys: Codec[U] | None,
-            values: Codec[V], keep: bool) -> Change[K, U, V]:
+def _change[K, U, V](wire: jobs_pb2.Change, keys: Codec[K], user_keys: Codec[U] | None,
+                     values: Codec[V], keep: bool) -> Change[K, U, V]:
     if (op := _OPS.get(wire.op)) is None:
         raise Error("unsupported", "the feed has a change that this client does not know; upgrade it")
     if op == "reset":
@@ -125,8 +122,8 @@ def _change(wire: jobs_pb2.Change, keys: Codec[K], user_keys: Codec[U] | None,
                   time=time_of(wire.time_ms) if wire.time_ms else None, **has)
 
 
-async def watch(reader: FeedReader, keys: Codec[K], user_keys: Codec[U] | None,
-                values: Codec[V], keep: bool) -> AsyncGenerator[Iterable[FeedPage[K, U, V]], None]:
+async def watch[K, U, V](reader: FeedReader, keys: Codec[K], user_keys: Codec[U] | None,
+                         values: Codec[V], keep: bool) -> AsyncGenerator[Iterable[FeedPage[K, U, V]]]:
     async with aclosing(reader.pages()) as pages:
         async for changes, caught_up, cursor, outages in pages:
             decoded = [_change(wire, keys, user_keys, values, keep) for wire in changes]

@@ -30,7 +30,7 @@ _OPS = {common_pb2.STATE_KIND_LIST: jobs_pb2.CHANGE_OP_APPEND,
 
 
 async def read_content(api: Api, state: int, cursor: Cursor,
-                       runs: Runs) -> AsyncGenerator[tuple[list[jobs_pb2.Change], Runs], None]:
+                       runs: Runs) -> AsyncGenerator[tuple[list[jobs_pb2.Change], Runs]]:
     """Yield pages with the place of their key groups after them, until none of `runs` lacks its content."""
     router, op = api.router, _OPS.get(api.declarations[state].kind, jobs_pb2.CHANGE_OP_SET)
     rest, pace, failures = groups_of(runs), Pace(), 0

@@ -61,7 +61,7 @@ class FeedReader:
         self._behind = 0  # how many key groups were not read to their end since the start or their outage
         self._away = 0.0  # the seconds that the consumer has taken, in which no retry was made
 
-    async def pages(self) -> AsyncGenerator[Page, None]:
+    async def pages(self) -> AsyncGenerator[Page]:
         self._cursor = await first_cursor(self._api, self._state, self._given, self._start, self._key_groups)
         self._behind = len(groups_of(self._cursor.runs))
         if from_now := not self._given and self._start == "now":
@@ -74,7 +74,7 @@ class FeedReader:
                     yield changes, not self._behind, self._cursor, outages
                     self._away += time.monotonic() - left
 
-    async def _read(self, ended: bool) -> AsyncGenerator[Sequence[jobs_pb2.Change], None]:
+    async def _read(self, ended: bool) -> AsyncGenerator[Sequence[jobs_pb2.Change]]:
         """Shards are scanned in turn, since each scan holds an instant open. The others are followed."""
         unread: list[Runs] = []
         for lacks, stretch in itertools.groupby(

@@ -17,7 +17,7 @@ NO_JOINS = "a consumer's function cannot use a join; keep each side in a list or
 class Call(Protocol):
     """The run of a user's function."""
 
-    def takes(self, api: "Api") -> bool:
+    def takes(self, api: Api) -> bool:
         """Say whether a client is of the consumer's cluster. Refuse one that is, but cannot take part."""
 
     def get(self, state: int, key_type: str, key: bytes, namespace: pb.Namespace | None) -> bytes | None:
@@ -43,13 +43,13 @@ current: ContextVar[Call | None] = ContextVar("keelstate_function", default=None
 watchers: list[Callable[[bytes], None]] = []  # one for each consumer that runs
 
 
-def interceptor(api: "Api") -> Call | None:
+def interceptor(api: Api) -> Call | None:
     """Return None outside a function, and for a client of another cluster."""
     call = current.get()
     return call if call is not None and call.takes(api) else None
 
 
-def refuse_in_function(api: "Api", remedy: str) -> None:
+def refuse_in_function(api: Api, remedy: str) -> None:
     if call := interceptor(api):
         call.refuse(remedy)
 

@@ -12,9 +12,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from queue import SimpleQueue
-from typing import Any, TypeVar
+from typing import Any
 
-T = TypeVar("T")
 
 _CLOSE_SECONDS = 5.0
 _NOT_LOCKED = ("cannot release un-acquired lock", "release unlocked lock")
@@ -57,7 +56,7 @@ def _start(work: Callable[[], None], name: str) -> threading.Thread | None:
     return thread
 
 
-def uninterrupted(work: Callable[[], T]) -> T:
+def uninterrupted[T](work: Callable[[], T]) -> T:
     """Do work where no handler can leave it half done. It costs a thread, so it is not for every request."""
     if threading.get_ident() != threading.main_thread().ident:
         return work()

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from contextlib import aclosing
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Self
 
 from google.protobuf.message import DecodeError
 
@@ -17,10 +17,9 @@ from ._era import Era
 from ._errors import Error, InvalidArgument, OutcomeUnknown, invalid
 from ._intercept import NO_JOINS, refuse_in_function
 from ._joinsend import MAX_RECORDS, JoinBuffer, JoinKey, JoinRecord, Ticket
-from ._states import K, MapCore, R, namespace_of
+from ._states import MapCore, namespace_of
 from .v1 import state_pb2 as pb
 
-L = TypeVar("L")
 
 # Whether the left and the right records get a row while they have no partner.
 JOIN_KINDS = {"inner": (False, False), "left": (True, False), "right": (False, True), "full": (True, True)}
@@ -30,7 +29,7 @@ _PAGE = b"p"
 
 
 @dataclass(frozen=True)
-class JoinRow(Generic[K, L, R]):
+class JoinRow[K, L, R]:
     """One change of a join's result. With `retract` it takes back an equal earlier row.
 
     The row of a record without a partner has None on the other side. `matched` tells that from a JSON null.
@@ -54,14 +53,14 @@ def page_key(ticket: Ticket, page: int) -> bytes:
     return _PAGE + ticket.name + page.to_bytes(4, "big")
 
 
-def _row(key: K, namespace: bytes | None, row: pb.JoinRow,
-         left: Codec[L], right: Codec[R]) -> JoinRow[K, L, R]:
+def _row[K, L, R](key: K, namespace: bytes | None, row: pb.JoinRow,
+                  left: Codec[L], right: Codec[R]) -> JoinRow[K, L, R]:
     has_left, has_right = row.HasField("left"), row.HasField("right")
     return JoinRow(key, namespace, left.decode(row.left) if has_left else None,
                    right.decode(row.right) if has_right else None, row.retract, has_left and has_right)
 
 
-class JoinCore(Generic[K, L, R]):
+class JoinCore[K, L, R]:
     def __init__(self, state: MapCore[K, bytes, bytes], keyspace: str, kind: str, left: Codec[L],
                  right: Codec[R]) -> None:
         self._state, self._api, self._keyspace = state, state._api, keyspace
@@ -156,7 +155,7 @@ class JoinCore(Generic[K, L, R]):
             raise undecoded
 
 
-class JoinerCore(Generic[K, L, R]):
+class JoinerCore[K, L, R]:
     """The logic of Joiner."""
 
     def __init__(self, join: JoinCore[K, L, R], emit: Callable[[JoinRow[K, L, R]], object],

@@ -26,7 +26,7 @@ class JoinRecord:
     _cell: pb.Mutation = field(repr=False)  # with the state, key and namespace
     _wire: pb.JoinRecord = field(repr=False)
 
-    def retraction(self) -> "JoinRecord":
+    def retraction(self) -> JoinRecord:
         """Return the input that takes back the oldest record with the same bytes."""
         wire = pb.JoinRecord(retract=True)
         wire.MergeFrom(self._wire)

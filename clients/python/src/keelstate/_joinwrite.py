@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from ._batch import BatchCore
 from ._errors import invalid
 from ._intercept import NO_JOINS, refuse_in_function
-from ._join import JoinCore, JoinDecodeError, JoinRow, L, page_key
+from ._join import JoinCore, JoinDecodeError, JoinRow, page_key
 from ._joinsend import TICKET_BYTES, JoinKey, JoinRecord, Ticket
-from ._states import K, R, namespace_of
+from ._states import namespace_of
 from .v1 import state_pb2 as pb
 
 _WRITES_AT_ONCE = 1000
@@ -22,14 +22,14 @@ class JoinWrite:
     op: pb.Mutation
 
 
-def prepare(join: JoinCore[K, L, R], record: JoinRecord) -> JoinWrite:
+def prepare[K, L, R](join: JoinCore[K, L, R], record: JoinRecord) -> JoinWrite:
     join._check_record(record)
     return JoinWrite(JoinKey(record._cell).mutation(
         op=pb.MUTATION_OP_JOIN, value=os.urandom(TICKET_BYTES), records=[record._wire]))
 
 
-async def deliver(join: JoinCore[K, L, R], emit: Callable[[JoinRow[K, L, R]], object],
-                  writes: Sequence[JoinWrite]) -> None:
+async def deliver[K, L, R](join: JoinCore[K, L, R], emit: Callable[[JoinRow[K, L, R]], object],
+                           writes: Sequence[JoinWrite]) -> None:
     """Report the first row that cannot be decoded after the others are delivered."""
     if not callable(emit):
         raise invalid("use a function that takes a JoinRow, and then the writes", "emit")
@@ -59,7 +59,8 @@ async def deliver(join: JoinCore[K, L, R], emit: Callable[[JoinRow[K, L, R]], ob
         raise undecoded
 
 
-async def _pages(join: JoinCore[K, L, R], writes: list[tuple[pb.Mutation, Ticket]]) -> list[pb.Answer]:
+async def _pages[K, L, R](join: JoinCore[K, L, R],
+                          writes: list[tuple[pb.Mutation, Ticket]]) -> list[pb.Answer]:
     """Read the next page of each write."""
     api = join._api
     queries = [pb.Query(state=op.state, kind=pb.QUERY_KIND_GET, key=op.key,

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import Any, Generic
+from typing import Any
 
 from ._api import Api
 from ._codecs import BYTES, INT64, Codec, check_codecs
@@ -12,13 +12,13 @@ from ._groups import watermark_of
 from ._intercept import refuse_in_function
 from ._join import JOIN_KINDS
 from ._keygroups import key_hashes
-from ._states import K, MapCore
+from ._states import MapCore
 from ._steps import one_timeout
 from ._times import MILLISECOND, event_time_ms
 from ._watermarks import other_jobs, safe_watermark
 from .v1 import cluster_pb2, common_pb2, state_pb2
 
-_Opened = tuple[Api, int, Codec[K]]
+type _Opened[K] = tuple[Api, int, Codec[K]]
 
 # The other functions return the type of their elements.
 _RESULT_TYPES = {"count": "int64", "distinct": "int64", "mean": "float64", "variance": "float64",
@@ -56,7 +56,7 @@ class Feed:
             raise invalid(f"use a number of bytes from 1 MiB, not {self.max_bytes!r}", "feed.max_bytes")
 
 
-class KeyspaceCore(Generic[K]):
+class KeyspaceCore[K]:
     """The methods that open a state return the first arguments of its handle."""
 
     def __init__(self, api: Api, name: str, keys: Codec[K]) -> None:

@@ -40,7 +40,7 @@ class Write:
     __slots__ = ("part", "number", "owner", "lane", "resolved", "token", "replayed", "failure", "unknown",
                  "flight", "maybe", "piece", "gate", "internal", "refusers")
 
-    def __init__(self, part: Part, number: int, owner: Callable[["Write", list["Write"]], None]) -> None:
+    def __init__(self, part: Part, number: int, owner: Callable[[Write, list[Write]], None]) -> None:
         """`owner` hears when the write is resolved, and which writes continue it, if any."""
         self.part, self.number, self.owner = part, number, owner
         self.lane: Lane | None = None
@@ -242,7 +242,7 @@ class Lane:
         """End a write of an abandoned lane."""
         self._resolve(write, why, write.maybe)
 
-    def _inherit(self, old: "Lane") -> None:
+    def _inherit(self, old: Lane) -> None:
         """Keep the patience that a quota has given to a lane that a split or merge has ended."""
         self.renewed = max(self.renewed, old.renewed)
         self._throttled_until = max(self._throttled_until, old._throttled_until)

@@ -4,7 +4,7 @@ import threading
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import grpc
 from google.protobuf.message import Message
@@ -18,7 +18,6 @@ from ._tunnel import TUNNELS_WORK, Tunnel
 from .v1 import cluster_pb2
 from .v1.common_pb2 import OUTCOME_NOT_APPLIED, ErrorDetail
 
-M = TypeVar("M", bound=Message)
 
 MAX_MESSAGE_BYTES = 16 << 20
 _OPTIONS: dict[str, int | str] = {
@@ -131,7 +130,7 @@ class Attempt:
     def address(self) -> str:
         return self.link.path.address
 
-    def call(self, method: str, request: Message, reply: type[M]) -> M:
+    def call[M: Message](self, method: str, request: Message, reply: type[M]) -> M:
         result: M = self._invoke("unary_unary", method, request.SerializeToString(), reply)
         return result
 

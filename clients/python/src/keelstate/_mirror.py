@@ -3,20 +3,18 @@
 import threading
 from collections.abc import Generator
 from contextlib import closing
-from typing import Generic
 
 from ._broadcast import BroadcastCore
 from ._errors import Error, invalid
-from ._states import K, V
 from ._waiting import Signal
 from .v1 import nonkeyed_pb2 as pb
 
 # While the cluster cannot be reached, a mirror keeps its last revision.
 _OUTAGES = ("unavailable", "deadline", "not_ready", "no_quorum", "shutting_down", "overloaded")
-_Pages = Generator[pb.BroadcastPage | Error, None, None]
+_Pages = Generator[pb.BroadcastPage | Error]
 
 
-class MirrorCore(Generic[K, V]):
+class MirrorCore[K, V]:
     """The logic of Mirror."""
 
     def __init__(self, source: BroadcastCore[K, V]) -> None:
@@ -131,7 +129,7 @@ def _copy(error: Error) -> Error:
     return type(error)(*error.args)
 
 
-def _usable(entry: tuple[K, V | None] | Error) -> tuple[K, V | None]:
+def _usable[K, V](entry: tuple[K, V | None] | Error) -> tuple[K, V | None]:
     if isinstance(entry, Error):
         raise _copy(entry)
     return entry

@@ -2,11 +2,8 @@
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Generic, TypeVar
 
 from .v1 import state_pb2 as pb
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, repr=False)
@@ -29,7 +26,7 @@ def by_row(columns: Sequence[Mutations]) -> Mutations:
 
 
 @dataclass(frozen=True, repr=False)
-class Query(Generic[T]):
+class Query[T]:
     """What a get_op or a similar method reads, for ReadBatch.add. It may be used in several batches."""
 
     _encoded: list[bytes]

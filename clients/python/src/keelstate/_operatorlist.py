@@ -1,12 +1,12 @@
 """The logic of operator lists: elements that belong to subtasks and not to keys."""
 
 from collections.abc import Iterable
-from typing import Any, Generic
+from typing import Any
 
 from ._api import Api
 from ._codecs import Codec, check_codecs
 from ._errors import Error, check_texts, invalid
-from ._states import V, several
+from ._states import several
 from ._steps import one_timeout
 from .v1 import nonkeyed_pb2 as pb
 
@@ -37,7 +37,7 @@ async def open_operator_list(api: Api, name: str, elements: Codec[Any], parallel
     raise Error("undeclared_state", f"there is no operator list {name!r}; give a parallelism to declare it")
 
 
-class OperatorListCore(Generic[V]):
+class OperatorListCore[V]:
     def __init__(self, api: Api, info: pb.NonKeyedInfo, elements: Codec[V]) -> None:
         self._api, self._info, self._elements = api, info, elements
 

@@ -8,7 +8,7 @@ import threading
 import time
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from ._api import Api
 from ._batch import BatchCore
@@ -20,7 +20,6 @@ from ._keyspace import KeyspaceCore
 from ._positions import Position, parse_entries
 from ._progress import Move, Place, Progress, Source, advance, not_owned
 from ._router import Pace
-from ._states import K
 from ._steps import one_timeout
 from ._survey import Partition, watermark_time
 from ._times import time_of
@@ -29,7 +28,6 @@ from ._watermarks import stored_partitions, stored_watermark
 from .v1 import cluster_pb2, jobs_pb2
 from .v1 import state_pb2 as pb
 
-W = TypeVar("W", bound="OwnerCore[Any]")
 
 _GROUPS_PER_REQUEST = 4096
 _MAX_LABEL_BYTES = 256
@@ -63,7 +61,7 @@ def process_label(prefix: str = "") -> str:
     return with_host if _is_label(with_host) else label
 
 
-class JobCore(Generic[K]):
+class JobCore[K]:
     def __init__(self, api: Api, state: int, keys: Codec[K]) -> None:
         self._api, self._id, self._keys = api, state, keys
 
@@ -86,12 +84,12 @@ class JobCore(Generic[K]):
         keyspace = KeyspaceCore(self._api, self._api.declarations[self._id].keyspace, self._keys)
         return watermark_time(await keyspace._follow_job(self._id))
 
-    async def _acquire_share(self, kind: type[W], worker: int, workers: int) -> W:
+    async def _acquire_share[W: OwnerCore[Any]](self, kind: type[W], worker: int, workers: int) -> W:
         groups = await share(self._api, worker, workers)
         return await self._acquire(kind, groups, process_label(f"{worker} of {workers}, "))
 
     @one_timeout
-    async def _acquire(self, kind: type[W], key_groups: range | None, label: str) -> W:
+    async def _acquire[W: OwnerCore[Any]](self, kind: type[W], key_groups: range | None, label: str) -> W:
         """Of workers that start at the same time, the one that finishes last has all that it asked for."""
         if not _is_label(label):
             raise invalid(f"use a printable str of up to {_MAX_LABEL_BYTES} bytes", "label")
@@ -111,7 +109,7 @@ class JobCore(Generic[K]):
             await api.waiter.wait(Signal(), resume)
 
 
-class OwnerCore(Generic[K]):
+class OwnerCore[K]:
     """`key_groups` were acquired under the fencing `token`. It never acquires them again by itself.
 
     Threads or tasks may share it, but one of them should make all batches that have a position.

@@ -46,7 +46,7 @@ class Part:
         """Say whether it is atomic and has keys in several shards."""
         return self.content.indivisible and _home(self.content, layout)[1]
 
-    def recut(self, layout: Layout) -> list["Part"]:
+    def recut(self, layout: Layout) -> list[Part]:
         """An atomic part goes whole to the shard of its lowest key group."""
         if self.content.indivisible:
             return [Part(self.content, _home(self.content, layout)[0], self.ordinals)]

@@ -38,7 +38,7 @@ class Pipe:
     or has been idle for a while. Callers of its methods hold `lock`.
     """
 
-    def __init__(self, connection: Connection, lock: "threading.RLock", link: Link, method: str) -> None:
+    def __init__(self, connection: Connection, lock: threading.RLock, link: Link, method: str) -> None:
         self.open = True
         self._connection, self._link, self._method = connection, link, method
         self._lock, self._work = lock, threading.Condition(lock)

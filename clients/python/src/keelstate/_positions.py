@@ -106,7 +106,7 @@ class Position:
         self.data, self._entries, self.own = data, entries, own
 
     @classmethod
-    def of(cls, entries: Entries, own: bool = False) -> "Position":
+    def of(cls, entries: Entries, own: bool = False) -> Position:
         return cls(encode_entries(entries), entries, own)
 
     @property

@@ -37,7 +37,7 @@ class Probe:
         self.call: Any = None
         self.relayed = False
 
-    def knock(self, ended: "SimpleQueue[Probe]") -> None:
+    def knock(self, ended: SimpleQueue[Probe]) -> None:
         """Find out whether the endpoint relays. gRPC would print each refusal, and drop its reason."""
         try:
             with open_socket(self.link.path.via, self.attempt.seconds) as endpoint:

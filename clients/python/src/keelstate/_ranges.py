@@ -4,7 +4,7 @@ import reprlib
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from ._api import Api
 from ._codecs import Codec, TupleCodec, tuple_of
@@ -13,7 +13,6 @@ from ._intercept import interceptor
 from ._scan import scan
 from .v1 import state_pb2 as pb
 
-U = TypeVar("U")
 
 _MAX_BOUND_BYTES = 32 << 10
 _LARGEST_PAGE = 10_000
@@ -21,7 +20,7 @@ _MAX_TRIM = 100_000
 
 
 @dataclass(frozen=True, kw_only=True)
-class Bounds(Generic[U]):
+class Bounds[U]:
     """Selects the user keys of a map that meet all of its fields, in the order of their type.
 
     `start` and `through` are included, and `after` and `before` are not. A `prefix` is of a string, of
@@ -40,7 +39,7 @@ class Bounds(Generic[U]):
                 raise invalid(f"give {one} or {other}, not both", "bounds")
 
 
-def key_range(bounds: Bounds[U], user_keys: Codec[U]) -> pb.KeyRange:
+def key_range[U](bounds: Bounds[U], user_keys: Codec[U]) -> pb.KeyRange:
     if not isinstance(bounds, Bounds):
         raise invalid(f"write them like keelstate.Bounds(start=1), not {reprlib.repr(bounds)}", "bounds")
     low = bounds.start if bounds.after is None else bounds.after
@@ -84,7 +83,7 @@ def _entries(answer: pb.Answer) -> list[pb.MapEntry]:
 
 
 async def read_range(api: Api, query: pb.Query,
-                     limit: int | None) -> AsyncGenerator[Sequence[pb.MapEntry], None]:
+                     limit: int | None) -> AsyncGenerator[Sequence[pb.MapEntry]]:
     """Read one page, or scan if the range has more, so that all is of one instant.
 
     A list's elements come as entries without a user key.

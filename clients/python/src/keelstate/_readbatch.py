@@ -1,17 +1,15 @@
 """Batches of reads."""
 
 import reprlib
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from ._api import Api
 from ._errors import invalid
 from ._operations import Query
 from ._reader import Read
 
-T = TypeVar("T")
 
-
-class Answer(Generic[T]):
+class Answer[T]:
     """The result of one query of a ReadBatch."""
 
     def __init__(self, query: Query[T]) -> None:
@@ -33,7 +31,7 @@ class ReadBatchCore:
         self._api = api
         self._asked: list[Answer[Any]] = []
 
-    def add(self, query: Query[T]) -> Answer[T]:
+    def add[T](self, query: Query[T]) -> Answer[T]:
         """Append the result of a method such as get_op. Its answer can be read after run."""
         if not isinstance(query, Query):
             raise invalid(f"use the result of a method such as get_op, not {reprlib.repr(query)}", "query")

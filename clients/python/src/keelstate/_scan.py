@@ -30,7 +30,7 @@ def cursor_group(cursor: bytes, key_groups: int) -> int:
 
 
 def stream(router: Router, route: Route, request: pb.ScanRequest,
-           deadline: float | None = None) -> Generator[pb.ScanPage, None, None]:
+           deadline: float | None = None) -> Generator[pb.ScanPage]:
     """Each page has the time of an attempt, and the first at most until `deadline`.
 
     What the consumer takes for its items does not count.
@@ -66,7 +66,7 @@ def stream(router: Router, route: Route, request: pb.ScanRequest,
 
 
 def scan(router: Router, request: pb.ScanRequest, lo: int,
-         hi: int) -> Generator[Sequence[pb.ScanItem], None, None]:
+         hi: int) -> Generator[Sequence[pb.ScanItem]]:
     """Yield pages. A broken stream is resumed after its last page, at a later instant.
 
     A rollback ends a scan that has begun, which would otherwise mix what was with what is.
@@ -76,7 +76,7 @@ def scan(router: Router, request: pb.ScanRequest, lo: int,
 
 
 def _pages(router: Router, request: pb.ScanRequest, lo: int,
-           hi: int) -> Generator[Sequence[pb.ScanItem], None, None]:
+           hi: int) -> Generator[Sequence[pb.ScanItem]]:
     connection = router.connection
     era, limited, begun = connection.eras.current, request.limit > 0, False
     pace, deadline = Pace("scan"), connection.deadline()

@@ -5,10 +5,11 @@ from collections import deque
 from contextlib import suppress
 from dataclasses import dataclass
 
+from google.protobuf.message import Message
+
 from ._connection import Connection
 from ._era import Era
 from ._errors import Error
-from ._link import M
 from .v1 import cluster_pb2, nonkeyed_pb2, state_pb2
 
 _RENEW_SECONDS = 30.0
@@ -34,8 +35,9 @@ class Sessions:
         self._connection = connection
         self._idle: deque[Session] = deque()  # its appends and pops are thread-safe
 
-    def write(self, method: str, request: state_pb2.WriteRequest | nonkeyed_pb2.NonKeyedWriteRequest,
-              reply: type[M], era: Era, deadline: float) -> M:
+    def write[M: Message](self, method: str,
+                          request: state_pb2.WriteRequest | nonkeyed_pb2.NonKeyedWriteRequest,
+                          reply: type[M], era: Era, deadline: float) -> M:
         session = self._borrow(era, deadline)
         try:
             era.check(session.incarnation)

@@ -6,7 +6,7 @@ from collections.abc import AsyncGenerator, Callable, Iterable, Mapping, Sequenc
 from contextlib import aclosing
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Self
 
 from ._api import Api
 from ._batch import commit_one_key
@@ -24,11 +24,6 @@ from ._undecodable import shown, undecodable
 from ._wire import fields, messages
 from .v1 import state_pb2 as pb
 
-K = TypeVar("K")  # key
-U = TypeVar("U")  # user key of a map
-V = TypeVar("V")  # value or element
-R = TypeVar("R")  # result of a read
-T = TypeVar("T")
 
 _LARGEST_PAGE = {"limit": 10_000, "page_bytes": 4 << 20}
 
@@ -43,7 +38,7 @@ def namespace_of(item: pb.ScanItem | pb.Mutation) -> bytes | None:
     return item.namespace.value if item.HasField("namespace") else None
 
 
-def several(items: Iterable[V]) -> Iterable[V]:
+def several[V](items: Iterable[V]) -> Iterable[V]:
     if isinstance(items, (str, bytes)):
         raise invalid("expected several items; put a single one in a list")
     return items
@@ -58,7 +53,7 @@ def columns(rows: Iterable[Any], *names: str) -> Sequence[Sequence[Any]]:
 
 
 @dataclass(frozen=True)
-class Item(Generic[R]):
+class Item[R]:
     """A value and the version of its last write."""
 
     value: R
@@ -66,7 +61,7 @@ class Item(Generic[R]):
 
 
 @dataclass(frozen=True)
-class KeyItem(Generic[K]):
+class KeyItem[K]:
     """A key that has state in a namespace. None is the default namespace."""
 
     key: K
@@ -75,14 +70,14 @@ class KeyItem(Generic[K]):
 
 
 @dataclass(frozen=True)
-class ScanItem(KeyItem[K], Generic[K, R]):
+class ScanItem[K, R](KeyItem[K]):
     """A value, a result, an element of a list, or the pair of user key and value of a map entry."""
 
     value: R
     version: int
 
 
-class StateCore(Generic[K, V, R]):
+class StateCore[K, V, R]:
     """R is the value of a ScanItem."""
 
     def __init__(self, api: Api, state: int, keys: Codec[K], values: Codec[V]) -> None:
@@ -146,8 +141,8 @@ class StateCore(Generic[K, V, R]):
         keys, values = columns(pairs, "key", "value")
         return self._mutations(op, keys, fields(field, self._values._encode_all(values)))
 
-    def _queries(self, kind: pb.QueryKind, keys: Sequence[K], decode: Callable[[list[pb.Answer]], T],
-                 **more: Any) -> Query[T]:
+    def _queries[T](self, kind: pb.QueryKind, keys: Sequence[K], decode: Callable[[list[pb.Answer]], T],
+                    **more: Any) -> Query[T]:
         template = pb.Query(kind=kind, state=self._id, namespace=self._namespace, **more)
         return Query(*self._for_keys(template, keys), decode)
 
@@ -160,8 +155,8 @@ class StateCore(Generic[K, V, R]):
         else:
             await commit_one_key(self._api, [mutation], conditions)
 
-    def _watch(self, user_keys: Codec[U] | None, values: Codec[T], cursor: str | None, start: Start,
-               key_groups: range | None, keep: bool) -> AsyncGenerator[Iterable[FeedPage[K, U, T]], None]:
+    def _watch[U, T](self, user_keys: Codec[U] | None, values: Codec[T], cursor: str | None, start: Start,
+                     key_groups: range | None, keep: bool) -> AsyncGenerator[Iterable[FeedPage[K, U, T]]]:
         reader = FeedReader(self._api, self._id, cursor, start, key_groups)
         return watch(reader, self._keys, user_keys, values, keep)
 
@@ -180,8 +175,9 @@ class StateCore(Generic[K, V, R]):
             raise undecodable(e, shown(self._keys, item.key), namespace_of(item), entry.user_key or None,
                               item.group, "use a codec that fits")
 
-    async def _scan(self, decode: Callable[[pb.ScanItem], T], key_groups: range | None, all_namespaces: bool,
-                    limit: int | None, keys_only: bool = False) -> AsyncGenerator[Iterable[T], None]:
+    async def _scan[T](self, decode: Callable[[pb.ScanItem], T], key_groups: range | None,
+                       all_namespaces: bool, limit: int | None,
+                       keys_only: bool = False) -> AsyncGenerator[Iterable[T]]:
         with self._api.connection.metrics.opening("scan"):
             count = await self._api.key_groups()
         groups = range(count) if key_groups is None else key_groups
@@ -199,7 +195,7 @@ class StateCore(Generic[K, V, R]):
                 yield map(decode, page)
 
 
-class SingleCore(StateCore[K, V, R]):
+class SingleCore[K, V, R](StateCore[K, V, R]):
     """A state that reads as one result."""
 
     def __init__(self, api: Api, state: int, keys: Codec[K], values: Codec[V], results: Codec[R]) -> None:
@@ -238,7 +234,7 @@ class SingleCore(StateCore[K, V, R]):
         return self._results.decode(entry.value)
 
 
-class AppendingCore(StateCore[K, V, R]):
+class AppendingCore[K, V, R](StateCore[K, V, R]):
     """A state that takes elements."""
 
     _ADD = pb.MUTATION_OP_ADD
@@ -257,7 +253,7 @@ class AppendingCore(StateCore[K, V, R]):
         return self._mutation(pb.MUTATION_OP_MERGE_NAMESPACES, key, sources=refs)
 
 
-class ValueCore(SingleCore[K, V, V]):
+class ValueCore[K, V](SingleCore[K, V, V]):
     def set_op(self, key: K, value: V) -> pb.Mutation:
         """Return set as a mutation, for a commit or a batch."""
         return self._mutation(pb.MUTATION_OP_VALUE_PUT, key, value=self._values.encode(value))
@@ -279,7 +275,7 @@ class ValueCore(SingleCore[K, V, V]):
         return True
 
 
-class ListCore(AppendingCore[K, V, V]):
+class ListCore[K, V](AppendingCore[K, V, V]):
     _ADD = pb.MUTATION_OP_LIST_ADD
 
     def update_op(self, key: K, elements: Iterable[V]) -> pb.Mutation:
@@ -329,7 +325,7 @@ class ListCore(AppendingCore[K, V, V]):
         return self._values.decode(entry.value)
 
 
-class MapCore(StateCore[K, V, tuple[U, V | None]], Generic[K, U, V]):
+class MapCore[K, U, V](StateCore[K, V, tuple[U, V | None]]):
     def __init__(self, api: Api, state: int, keys: Codec[K], user_keys: Codec[U], values: Codec[V]) -> None:
         super().__init__(api, state, keys, values)
         self._user_keys = user_keys
@@ -405,13 +401,13 @@ class MapCore(StateCore[K, V, tuple[U, V | None]], Generic[K, U, V]):
                         value=None if value is None else self._values.encode(value))
             for user_key, value in entries])
 
-    def _entry_query(self, kind: pb.QueryKind, key: K, user_key: U,
-                     decode: Callable[[pb.Answer], T]) -> Query[T]:
+    def _entry_query[T](self, kind: pb.QueryKind, key: K, user_key: U,
+                        decode: Callable[[pb.Answer], T]) -> Query[T]:
         return self._queries(
             kind, [key], lambda answers: decode(answers[0]), user_key=self._user_keys.encode(user_key))
 
     def _items(self, key: K, bounds: Bounds[U] | None, reverse: bool,
-               limit: int | None) -> AsyncGenerator[Iterable[tuple[U, V | None]], None]:
+               limit: int | None) -> AsyncGenerator[Iterable[tuple[U, V | None]]]:
         check_limit(limit)
         if bounds is None and not reverse and limit is None:  # this needs no cluster version 4
             return self._all_items(key)
@@ -419,12 +415,12 @@ class MapCore(StateCore[K, V, tuple[U, V | None]], Generic[K, U, V]):
         return self._range(self._query(pb.QUERY_KIND_RANGE, key, key_range=selected, reverse=reverse), limit)
 
     async def _range(self, query: pb.Query,
-                     limit: int | None) -> AsyncGenerator[Iterable[tuple[U, V | None]], None]:
+                     limit: int | None) -> AsyncGenerator[Iterable[tuple[U, V | None]]]:
         async with aclosing(read_range(self._api, query, limit)) as pages:
             async for page in pages:
                 yield map(self._scanned, page)
 
-    async def _all_items(self, key: K) -> AsyncGenerator[Iterable[tuple[U, V | None]], None]:
+    async def _all_items(self, key: K) -> AsyncGenerator[Iterable[tuple[U, V | None]]]:
         if call := interceptor(self._api):
             for page in call.pages(self._query(pb.QUERY_KIND_PAGE, key, **_LARGEST_PAGE)):
                 yield map(self._scanned, page.entries)

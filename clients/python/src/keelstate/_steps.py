@@ -4,10 +4,8 @@ import time
 from collections.abc import Callable, Coroutine
 from contextvars import ContextVar
 from functools import wraps
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
 # The outermost call and its start. It counts only while it runs, so no interrupt can leave it behind.
 _call: ContextVar[tuple[object, float]] = ContextVar("keelstate_call", default=(None, 0.0))
@@ -23,7 +21,7 @@ def call_began() -> float:
     return _running_since() or time.monotonic()
 
 
-def one_timeout(call: Callable[P, Coroutine[Any, Any, T]]) -> Callable[P, Coroutine[Any, Any, T]]:
+def one_timeout[**P, T](call: Callable[P, Coroutine[Any, Any, T]]) -> Callable[P, Coroutine[Any, Any, T]]:
     """Mark a call of several requests, which would otherwise each get the whole timeout."""
     @wraps(call)
     async def bounded(*args: P.args, **options: P.kwargs) -> T:

@@ -5,12 +5,10 @@ import time
 from collections import deque
 from collections.abc import Coroutine, Generator
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from ._errors import Error
 from ._waiting import Signal, Waiter
-
-T = TypeVar("T")
 
 
 @dataclass
@@ -18,7 +16,7 @@ class _Pause:
     signal: Signal
     deadline: float
 
-    def __await__(self) -> Generator["_Pause", None, None]:
+    def __await__(self) -> Generator[_Pause]:
         yield self
 
 
@@ -29,7 +27,7 @@ class _TaskWaiter(Waiter):
         return signal.is_set
 
 
-class Tasks(Generic[T]):
+class Tasks[T]:
     """Coroutines that await only Tasks.waiter. They advance in `start` and `next`."""
 
     waiter = _TaskWaiter()

@@ -9,14 +9,14 @@ from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Generic, Self
+from typing import Self
 
 from ._api import Api
 from ._codecs import INT64, Codec
 from ._errors import PreconditionFailed, invalid
 from ._groups import POLL_MS, GroupAnswer, ask_groups, by_shard, checked_groups
 from ._operations import Mutations
-from ._states import K, StateCore, columns, namespace_of
+from ._states import StateCore, columns, namespace_of
 from ._steps import one_timeout
 from ._tasks import Tasks
 from ._times import LAST_MS, MILLISECOND, since_1970, time_of, timer_ms
@@ -30,7 +30,7 @@ _TIME_FIELD = VARINT[pb.Mutation.TIME_MS_FIELD_NUMBER << 3]
 
 
 @dataclass(frozen=True)
-class Timer(Generic[K]):
+class Timer[K]:
     """An element of a set of timers. Its version changes whenever it is set again."""
 
     key: K
@@ -56,7 +56,7 @@ def _share_page(answers: list[Sequence[jobs_pb2.Timer]], limit: int) -> list[job
     return sorted(by_turn(of_all)[:limit], key=lambda timer: timer.time_ms)
 
 
-class TimersCore(Generic[K]):
+class TimersCore[K]:
     def __init__(self, api: Api, state: int, keys: Codec[K]) -> None:
         self._api = api
         self._state: StateCore[K, int, int] = StateCore(api, state, keys, INT64)
@@ -98,7 +98,7 @@ class TimersCore(Generic[K]):
             return False
         return True
 
-    def _scan(self, key_groups: range | None, limit: int | None) -> AsyncGenerator[Iterable[Timer[K]], None]:
+    def _scan(self, key_groups: range | None, limit: int | None) -> AsyncGenerator[Iterable[Timer[K]]]:
         def decode(item: pb.ScanItem) -> Timer[K]:
             return Timer(self._state._keys.decode(item.key), namespace_of(item),
                          time_of(INT64.decode(item.entry.value)), item.group, item.entry.version)

@@ -1,13 +1,13 @@
 """Between datetimes and the milliseconds since 1970 that the cluster counts."""
 
 import reprlib
-from datetime import datetime, timedelta, timezone
+from datetime import datetime, timedelta, UTC
 
 from ._errors import invalid
 
 MILLISECOND = timedelta(milliseconds=1)
 LAST_MS = 253_402_300_799_999  # the end of the year 9999
-_EPOCH = datetime.fromtimestamp(0, timezone.utc)
+_EPOCH = datetime.fromtimestamp(0, UTC)
 
 
 def since_1970(when: datetime, field: str) -> timedelta:

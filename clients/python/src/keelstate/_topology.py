@@ -46,7 +46,7 @@ class Layout:
 class Topology:
     """It is never modified. It shares the Layout of its predecessor if that is the same."""
 
-    def __init__(self, answer: cluster_pb2.Topology, previous: "Topology | None") -> None:
+    def __init__(self, answer: cluster_pb2.Topology, previous: Topology | None) -> None:
         self.revision, self.incarnation = answer.revision, answer.incarnation
         self.cluster_version = answer.cluster_version
         self.addresses = {

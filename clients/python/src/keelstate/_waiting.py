@@ -11,12 +11,11 @@ from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Generator, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager, closing, suppress
-from typing import Any, TypeVar
+from typing import Any
 
 from ._errors import Error, closed
 from ._interrupts import release_locks
 
-T = TypeVar("T")
 
 _BLOCKING_CALLS = 64
 
@@ -70,10 +69,10 @@ class Waiter:
                 signal.unsubscribe(wake)
         return signal.is_set
 
-    async def call(self, blocking: Callable[[], T]) -> T:
+    async def call[T](self, blocking: Callable[[], T]) -> T:
         return blocking()
 
-    async def iterate(self, blocking: Generator[T, None, None]) -> AsyncGenerator[T, None]:
+    async def iterate[T](self, blocking: Generator[T]) -> AsyncGenerator[T]:
         with closing(blocking):
             for item in blocking:
                 yield item
@@ -134,14 +133,14 @@ class LoopWaiter(Waiter):
         for future in woken:
             _wake(future)
 
-    async def call(self, blocking: Callable[[], T]) -> T:
+    async def call[T](self, blocking: Callable[[], T]) -> T:
         try:
             running = self._threads.submit(blocking)
         except RuntimeError:
             raise closed() from None
         return await asyncio.wrap_future(running)
 
-    async def iterate(self, blocking: Generator[T, None, None]) -> AsyncGenerator[T, None]:
+    async def iterate[T](self, blocking: Generator[T]) -> AsyncGenerator[T]:
         def step() -> list[T]:
             for item in blocking:
                 return [item]
@@ -209,7 +208,7 @@ class Turns:
                 self._line[0].set()
 
 
-def run(call: Awaitable[T]) -> T:
+def run[T](call: Awaitable[T]) -> T:
     """Run a coroutine that awaits only the blocking Waiter."""
     steps: Any = call
     try:
@@ -230,7 +229,7 @@ def block(signal: Signal, seconds: float) -> bool:
     return run(Waiter().wait(signal, time.monotonic() + seconds))
 
 
-def each(pages: AsyncGenerator[Iterable[T], None]) -> Generator[T, None, None]:
+def each[T](pages: AsyncGenerator[Iterable[T]]) -> Generator[T]:
     """Yield the items of pages that await only the blocking Waiter."""
     try:
         while True:

@@ -26,7 +26,7 @@ _OUTLIVED = refusal("session_ended", "the cluster was rolled back or recovered")
 class Flight:
     """A batch on its way. The router's lock guards it until `done` is set."""
 
-    def __init__(self, writer: "Writer", era: Era, size: int) -> None:
+    def __init__(self, writer: Writer, era: Era, size: int) -> None:
         self.era, self.size = era, size
         self.writes: list[Write] = []
         self.open = 0

@@ -21,7 +21,7 @@ from ._errors import Error
 from ._feed import FeedPage, Start
 from ._groups import share, watermark_of
 from ._intercept import interceptor
-from ._join import JoinCore, JoinerCore, JoinRow, L
+from ._join import JoinCore, JoinerCore, JoinRow
 from ._joinsend import JoinRecord
 from ._joinwrite import JoinWrite, deliver, prepare
 from ._keyspace import TTL, Feed, KeyspaceCore
@@ -34,7 +34,7 @@ from ._partitions import declare_partitions, forget_partitions, reset_partition
 from ._ranges import Bounds
 from ._readbatch import ReadBatchCore
 from ._states import (
-    AppendingCore, Item, K, KeyItem, ListCore, MapCore, R, ScanItem, SingleCore, StateCore, U, V, ValueCore)
+    AppendingCore, Item, KeyItem, ListCore, MapCore, ScanItem, SingleCore, StateCore, ValueCore)
 from ._survey import Partition
 from ._timers import Timer, TimersCore
 from ._waiting import LoopWaiter
@@ -47,7 +47,7 @@ __all__ = [
 ]
 
 
-class _State(StateCore[K, V, R]):
+class _State[K, V, R](StateCore[K, V, R]):
     async def clear(self, key: K) -> None:
         """Remove all that the key has in this handle's namespace."""
         await self._write(self.clear_op(key))
@@ -60,7 +60,7 @@ class _State(StateCore[K, V, R]):
         return await watermark_of(self._api, self._id)
 
     def scan(self, *, key_groups: range | None = None, all_namespaces: bool = False,
-             limit: int | None = None) -> AsyncGenerator[ScanItem[K, R], None]:
+             limit: int | None = None) -> AsyncGenerator[ScanItem[K, R]]:
         """Yield all that the state holds in this handle's namespace, in the order of key groups.
 
         Each shard is seen at one instant. After a failover, split or merge the scan resumes at a later
@@ -69,12 +69,12 @@ class _State(StateCore[K, V, R]):
         return AsyncItems(self._scan(self._scan_item, key_groups, all_namespaces, limit))
 
     def scan_keys(self, *, key_groups: range | None = None, all_namespaces: bool = False,
-                  limit: int | None = None) -> AsyncGenerator[KeyItem[K], None]:
+                  limit: int | None = None) -> AsyncGenerator[KeyItem[K]]:
         """Yield each key and namespace once, as scan does."""
         return AsyncItems(self._scan(self._key_item, key_groups, all_namespaces, limit, keys_only=True))
 
 
-class _Single(SingleCore[K, V, R], _State[K, V, R]):
+class _Single[K, V, R](SingleCore[K, V, R], _State[K, V, R]):
     async def get(self, key: K) -> R | None:
         """Return the value, or None if there is none."""
         if call := interceptor(self._api):
@@ -87,7 +87,7 @@ class _Single(SingleCore[K, V, R], _State[K, V, R]):
 
     def watch(self, *, cursor: str | None = None, start: Start = "now",
               key_groups: range | None = None,
-              keep_undecodable: bool = False) -> AsyncGenerator[FeedPage[K, None, R], None]:
+              keep_undecodable: bool = False) -> AsyncGenerator[FeedPage[K, None, R]]:
         """Yield the pages of the change feed, of all namespaces, across failovers, splits and merges.
 
         It continues after the `cursor` of a page. Without one it begins at `start`: "now" with an empty
@@ -103,7 +103,7 @@ class _Single(SingleCore[K, V, R], _State[K, V, R]):
         return await self._api.ask(self.load_op(key))
 
 
-class _Appending(AppendingCore[K, V, R], _State[K, V, R]):
+class _Appending[K, V, R](AppendingCore[K, V, R], _State[K, V, R]):
     async def add(self, key: K, *elements: V) -> None:
         """Append the elements to a list, or fold them into a result, atomically."""
         await self._write(self.add_op(key, *elements))
@@ -113,7 +113,7 @@ class _Appending(AppendingCore[K, V, R], _State[K, V, R]):
         await self._write(self.merge_namespaces_op(key, *sources))
 
 
-class Value(ValueCore[K, V], _Single[K, V, V]):
+class Value[K, V](ValueCore[K, V], _Single[K, V, V]):
     """One value per key."""
 
     async def set(self, key: K, value: V) -> None:
@@ -128,11 +128,11 @@ class Value(ValueCore[K, V], _Single[K, V, V]):
         return await self._compare_and_set(key, expected, value)
 
 
-class Fold(_Single[K, V, R], _Appending[K, V, R]):
+class Fold[K, V, R](_Single[K, V, R], _Appending[K, V, R]):
     """Reducing or Aggregating state: add elements, and get the function's result."""
 
 
-class List(ListCore[K, V], _Appending[K, V, V]):
+class List[K, V](ListCore[K, V], _Appending[K, V, V]):
     """A list per key."""
 
     async def get(self, key: K) -> list[V]:
@@ -160,7 +160,7 @@ class List(ListCore[K, V], _Appending[K, V, V]):
 
     def watch(self, *, cursor: str | None = None, start: Start = "now",
               key_groups: range | None = None,
-              keep_undecodable: bool = False) -> AsyncGenerator[FeedPage[K, None, V], None]:
+              keep_undecodable: bool = False) -> AsyncGenerator[FeedPage[K, None, V]]:
         """Yield the pages of the change feed, as Value.watch does."""
         return AsyncItems(self._watch(None, self._values, cursor, start, key_groups, keep_undecodable))
 
@@ -173,7 +173,7 @@ class List(ListCore[K, V], _Appending[K, V, V]):
         return await self._api.ask(self._is_empty_op(key))
 
 
-class Map(MapCore[K, U, V], _State[K, V, tuple[U, V | None]]):
+class Map[K, U, V](MapCore[K, U, V], _State[K, V, tuple[U, V | None]]):
     """A map per key. The value None is an entry that is present and null."""
 
     async def get(self, key: K, user_key: U) -> V | None:
@@ -193,7 +193,7 @@ class Map(MapCore[K, U, V], _State[K, V, tuple[U, V | None]]):
         return await self._api.ask(self._is_empty_op(key))
 
     def items(self, key: K, bounds: Bounds[U] | None = None, *, reverse: bool = False,
-              limit: int | None = None) -> AsyncGenerator[tuple[U, V | None], None]:
+              limit: int | None = None) -> AsyncGenerator[tuple[U, V | None]]:
         """Yield the entries in order. Bounds mean the same in both directions.
 
         With only a key, each page of 10,000 entries or 4 MiB is from one instant. Otherwise all of it is,
@@ -203,7 +203,7 @@ class Map(MapCore[K, U, V], _State[K, V, tuple[U, V | None]]):
 
     def watch(self, *, cursor: str | None = None, start: Start = "now",
               key_groups: range | None = None,
-              keep_undecodable: bool = False) -> AsyncGenerator[FeedPage[K, U, V], None]:
+              keep_undecodable: bool = False) -> AsyncGenerator[FeedPage[K, U, V]]:
         """Yield the pages of the change feed, as Value.watch does."""
         return AsyncItems(
             self._watch(self._user_keys, self._values, cursor, start, key_groups, keep_undecodable))
@@ -225,7 +225,7 @@ class Map(MapCore[K, U, V], _State[K, V, tuple[U, V | None]]):
         await self._write(self.remove_op(key, *user_keys))
 
 
-class Joiner(JoinerCore[K, L, R]):
+class Joiner[K, L, R](JoinerCore[K, L, R]):
     """Batches records by key and delivers each row once. One thread or task uses it at a time.
 
     After any error, also one from `emit`, repeat the call: it continues at the same row.
@@ -241,7 +241,7 @@ class Joiner(JoinerCore[K, L, R]):
         await self._flush()
 
 
-class Join(JoinCore[K, L, R]):
+class Join[K, L, R](JoinCore[K, L, R]):
     """Joins two streams of records by key, on the shards."""
 
     def joiner(self, emit: Callable[[JoinRow[K, L, R]], object], *, max_records: int = 1000,
@@ -269,7 +269,7 @@ class Join(JoinCore[K, L, R]):
         await self._recover(emit, key_groups)
 
 
-class _Timers(TimersCore[K]):
+class _Timers[K](TimersCore[K]):
     async def set(self, key: K, time: datetime) -> None:
         """Set a timer. A key has at most one for each namespace and time."""
         await self._state._write(self.set_op(key, time))
@@ -283,12 +283,12 @@ class _Timers(TimersCore[K]):
         return await self._consume(timer)
 
     def scan(self, *, key_groups: range | None = None,
-             limit: int | None = None) -> AsyncGenerator[Timer[K], None]:
+             limit: int | None = None) -> AsyncGenerator[Timer[K]]:
         """Yield the timers of all namespaces, due or not, by key group and time."""
         return AsyncItems(self._scan(key_groups, limit))
 
 
-class EventTimers(_Timers[K]):
+class EventTimers[K](_Timers[K]):
     """Timers that are due when a worker's watermark reaches them."""
 
     async def due(self, watermark: datetime | None, *, key_groups: range | None = None,
@@ -301,7 +301,7 @@ class EventTimers(_Timers[K]):
         return await self._due_by(watermark, key_groups, limit)
 
 
-class ProcessingTimers(_Timers[K]):
+class ProcessingTimers[K](_Timers[K]):
     """Timers that are due when their shard's clock reaches them."""
 
     async def due(self, *, key_groups: range | None = None, limit: int = 1000,
@@ -313,10 +313,10 @@ class ProcessingTimers(_Timers[K]):
         return await self._due_within(timeout, key_groups, limit)
 
 
-class Owner(OwnerCore[K]):
+class Owner[K](OwnerCore[K]):
     """A worker's hold on some key groups of a job. Its writes to one that another has raise Fenced."""
 
-    def batch(self) -> "OwnedBatch":
+    def batch(self) -> OwnedBatch:
         """Return an empty batch that applies only while this worker is the owner."""
         return OwnedBatch(self)
 
@@ -357,7 +357,7 @@ class Owner(OwnerCore[K]):
         await reset_partition(self, partition, offset)
 
 
-class Job(JobCore[K]):
+class Job[K](JobCore[K]):
     """Has an owner and a source position for each key group."""
 
     async def acquire(self, key_groups: range | None = None, *, label: str = "") -> Owner[K]:
@@ -389,34 +389,34 @@ class Job(JobCore[K]):
         return await self._advance_watermark()
 
 
-class Keyspace(KeyspaceCore[K]):
+class Keyspace[K](KeyspaceCore[K]):
     """States with one key type. Each method opens a state, and declares it if it is new.
 
     A `ttl` or `feed` replaces that of an existing state; without one the state keeps its own.
     """
 
-    async def value(self, name: str, values: Codec[V], *, ttl: TTL | None = None,
-                    feed: Feed | None = None) -> Value[K, V]:
+    async def value[V](self, name: str, values: Codec[V], *, ttl: TTL | None = None,
+                       feed: Feed | None = None) -> Value[K, V]:
         """Open a state with one value per key."""
         return Value(*await self._value(name, values, ttl, feed), values, values)
 
-    async def list(self, name: str, elements: Codec[V], *, ttl: TTL | None = None,
-                   feed: Feed | None = None) -> List[K, V]:
+    async def list[V](self, name: str, elements: Codec[V], *, ttl: TTL | None = None,
+                      feed: Feed | None = None) -> List[K, V]:
         """Open a state with a list per key."""
         return List(*await self._list(name, elements, ttl, feed), elements)
 
-    async def map(self, name: str, user_keys: Codec[U], values: Codec[V], *, ttl: TTL | None = None,
-                  feed: Feed | None = None) -> Map[K, U, V]:
+    async def map[U, V](self, name: str, user_keys: Codec[U], values: Codec[V], *, ttl: TTL | None = None,
+                        feed: Feed | None = None) -> Map[K, U, V]:
         """Open a state with a map per key, ordered by user key."""
         return Map(*await self._map(name, user_keys, values, ttl, feed), user_keys, values)
 
-    async def reducing(self, name: str, function: str, elements: Codec[V], *, ttl: TTL | None = None,
-                       feed: Feed | None = None) -> Fold[K, V, V]:
+    async def reducing[V](self, name: str, function: str, elements: Codec[V], *, ttl: TTL | None = None,
+                          feed: Feed | None = None) -> Fold[K, V, V]:
         """The functions are sum, min, max, first, last, concat, bit-and and bit-or."""
         return Fold(*await self._reducing(name, function, elements, ttl, feed), elements, elements)
 
-    async def aggregating(self, name: str, function: str, elements: Codec[V], result: Codec[R], *,
-                          ttl: TTL | None = None, feed: Feed | None = None) -> Fold[K, V, R]:
+    async def aggregating[V, R](self, name: str, function: str, elements: Codec[V], result: Codec[R], *,
+                                ttl: TTL | None = None, feed: Feed | None = None) -> Fold[K, V, R]:
         """The functions are count, sum, min, max, mean, variance, distinct, quantiles(q,...) and topk(k)."""
         return Fold(*await self._aggregating(name, function, elements, result, ttl, feed), elements, result)
 
@@ -432,8 +432,8 @@ class Keyspace(KeyspaceCore[K]):
         """Open timers that the cluster's clocks make due."""
         return ProcessingTimers(*await self._processing_timers(name))
 
-    async def join(self, name: str, kind: str, left: Codec[L], right: Codec[R], *,
-                   ttl: TTL | None = None) -> Join[K, L, R]:
+    async def join[L, R](self, name: str, kind: str, left: Codec[L], right: Codec[R], *,
+                         ttl: TTL | None = None) -> Join[K, L, R]:
         """The kinds are inner, left, right and full. Give all clients the same kind and codecs."""
         return Join(await self._join(name, kind, left, right, ttl), self._name, kind, left, right)
 
@@ -459,7 +459,7 @@ class Keyspace(KeyspaceCore[K]):
         await self._advance_watermark(event_time)
 
 
-class Mirror(MirrorCore[K, V]):
+class Mirror[K, V](MirrorCore[K, V]):
     """Reads make no network call, and never show a part of a write. Do not modify the values.
 
     They fail while the cluster refuses the mirror, for example because the map has other types now.
@@ -477,7 +477,7 @@ class Mirror(MirrorCore[K, V]):
         self.close()
 
 
-class Broadcast(BroadcastCore[K, V]):
+class Broadcast[K, V](BroadcastCore[K, V]):
     """Writes return their revision. The value None is an entry that is present and null.
 
     Reads come from one node's memory and are never older than what this client has seen.
@@ -513,7 +513,7 @@ class Broadcast(BroadcastCore[K, V]):
         return await self._entries(linearizable)
 
     def watch(self, *,
-              on_error: Callable[[Error], object] | None = None) -> AsyncGenerator[Update[K, V], None]:
+              on_error: Callable[[Error], object] | None = None) -> AsyncGenerator[Update[K, V]]:
         """Yield a full copy and then every write in order, across node failures.
 
         Another full copy follows a rollback, or comes if the reader falls too far behind.
@@ -530,7 +530,7 @@ class Broadcast(BroadcastCore[K, V]):
         return mirror
 
 
-class OperatorList(OperatorListCore[V]):
+class OperatorList[V](OperatorListCore[V]):
     """A list for each subtask. Writes return their revision, and reads are linearizable."""
 
     async def get(self, subtask: int) -> list[V]:
@@ -628,16 +628,16 @@ class Client:
                  meter_provider: MeterProvider | None = None) -> None:
         self._api = connect(endpoints, certs_dir, timeout, meter_provider, LoopWaiter(), direct=True)
 
-    def keyspace(self, name: str, keys: Codec[K]) -> Keyspace[K]:
+    def keyspace[K](self, name: str, keys: Codec[K]) -> Keyspace[K]:
         """Return a handle for the states whose keys have this codec. It makes no network call."""
         return Keyspace(self._api, name, keys)
 
-    def broadcast(self, name: str, keys: Codec[K], values: Codec[V]) -> Broadcast[K, V]:
+    def broadcast[K, V](self, name: str, keys: Codec[K], values: Codec[V]) -> Broadcast[K, V]:
         """Return a broadcast map. Its first write declares it."""
         return Broadcast(self._api, name, keys, values)
 
-    async def operator_list(self, name: str, elements: Codec[V], *, parallelism: int | None = None,
-                            distribution: str = "split") -> OperatorList[V]:
+    async def operator_list[V](self, name: str, elements: Codec[V], *, parallelism: int | None = None,
+                               distribution: str = "split") -> OperatorList[V]:
         """Open an operator list. With a parallelism, declare it as split or union if it is new.
 
         Another parallelism than the list's redistributes it atomically, and earlier handles are refused.

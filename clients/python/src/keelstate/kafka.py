@@ -9,7 +9,7 @@ import inspect
 import reprlib
 from collections.abc import Callable, Collection, Iterable, Mapping
 from datetime import datetime, timedelta
-from typing import Any, Generic
+from typing import Any
 
 from ._blocking import EventTimers, Keyspace, ProcessingTimers
 from ._consume.decode import Decoder, Record
@@ -18,14 +18,13 @@ from ._consume.problems import FunctionFailed, Problem
 from ._consume.settings import Settings
 from ._consume.stopping import Stop
 from ._errors import invalid
-from ._states import K, V
 from ._timers import Timer
 from ._times import MILLISECOND
 
 __all__ = ["Consumer", "Record", "Problem", "FunctionFailed"]
 
 
-class Consumer(Generic[K, V]):
+class Consumer[K, V]:
     """One worker of a job. The keyspace stores the offsets, in a job that has the name of the group.
 
     `on_record` is called for the records of each key in order, and may write under that key only. While it
@@ -112,8 +111,8 @@ def _check(fits: Callable[[Any], object], wanted: str, **arguments: object) -> N
             raise invalid(f"use {wanted}, not {reprlib.repr(value)}", field)
 
 
-def _timer_sets(keyspace: Keyspace[K],
-                on_timer: Mapping[Any, Callable[[Timer[K]], object]]) -> list[TimerSet]:
+def _timer_sets[K](keyspace: Keyspace[K],
+                   on_timer: Mapping[Any, Callable[[Timer[K]], object]]) -> list[TimerSet]:
     sets: dict[int, TimerSet] = {}
     for timers, fire in on_timer.items():
         if not isinstance(timers, (EventTimers, ProcessingTimers)):

@@ -13,7 +13,7 @@ class Task(ABC):
     time_ms: int | None
 
     @abstractmethod
-    def run(self, key: "Key") -> object:
+    def run(self, key: Key) -> object:
         """Call the function, and return its result."""
 
     @abstractmethod

@@ -35,7 +35,7 @@ class Call:
 
     __slots__ = ("_runner", "_api", "_greenlet", "_key", "_task", "_misuse")
 
-    def __init__(self, runner: "Runner") -> None:
+    def __init__(self, runner: Runner) -> None:
         self._runner, self._api, self._greenlet = runner, runner.store.api, getcurrent()
         self._misuse: Error | None = None
 

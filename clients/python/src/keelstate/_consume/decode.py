@@ -3,10 +3,9 @@
 import time
 from collections.abc import Callable
 from datetime import datetime
-from typing import Any, Generic
+from typing import Any
 
 from .._codecs import STRING, Codec
-from .._states import K, V
 from .._survey import watermark_time
 from .._times import LAST_MS, MILLISECOND, since_1970, time_of
 
@@ -14,7 +13,7 @@ _MAX_KEY_BYTES = 32 << 10
 _INTEGER_BYTES = {"int32": 4, "int64": 8}
 
 
-class Record(Generic[K, V]):
+class Record[K, V]:
     """A decoded record. `kafka` is confluent-kafka's Message, which has the partition, offset and headers."""
 
     __slots__ = ("key", "value", "kafka", "_time", "_watermark")

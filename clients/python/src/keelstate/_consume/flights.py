@@ -25,7 +25,7 @@ class Flight(Batch):
 
     def __init__(self, tasks: Sequence[Task]) -> None:
         self.size, self.first, self.begun = len(tasks), tasks[0], time.monotonic()
-        self.entries: list["Entry"] = []
+        self.entries: list[Entry] = []
         self.before: dict[Partition, tuple[int, int, int]] = {}  # the offset, epoch and watermark
         self.touched: set[Held] = set()
         self.requests: list[Request] = []

@@ -45,7 +45,7 @@ class Lasting:
 class Held:
     """A span as the cluster has confirmed it, and as it will be if all flights succeed."""
 
-    of: "Partition"
+    of: Partition
     stored: Span
     sent: Span
 
@@ -86,7 +86,7 @@ class Holding:
         self.partitions: dict[int, Partition] = {}
         self.shards, self.extent = self.store.shards(), Extent("", [])
         self.shard_of = [shard for shard in self.shards for _ in shard]  # by key group
-        self.queue: list["Entry"] = []  # the records that are in no flight
+        self.queue: list[Entry] = []  # the records that are in no flight
         self.after_queue: Exception | None = None  # is raised once they are stored
         self.conflicts = 0  # the batches in a row that other writers have spoilt
         self.watermark = 0  # the job's

@@ -9,7 +9,6 @@ from .._keygroups import key_hashes
 from .._parts import Content
 from .._reader import Read
 from .._spans import Spans, knows_spans, stored_spans
-from .._states import K
 from .._waiting import Exact, run
 from .._wire import fields
 from .._writer import Flight
@@ -24,7 +23,7 @@ Started = Flight | Error
 
 
 class Store:
-    def __init__(self, job: Job[K], stop: Stop) -> None:
+    def __init__[K](self, job: Job[K], stop: Stop) -> None:
         self.api, self._stop, self._advance_watermark = job._api, stop, job.advance_watermark
         self.job = self.api.declarations[job._id]
         self.key_groups, self.hashes = run(self.api.key_groups()), key_hashes(self.job.key_type)

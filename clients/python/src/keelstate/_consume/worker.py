@@ -5,7 +5,6 @@ from contextlib import closing, suppress
 
 from .._blocking import Keyspace
 from .._errors import Error
-from .._states import K
 from .flights import Flights
 from .handover import acquire, release
 from .holding import STARVING, Holding, Lasting
@@ -25,7 +24,7 @@ from .warner import Warner
 _FIRST_BACKOFF_SECONDS, _MAX_BACKOFF_SECONDS = 0.02, 2.0
 
 
-def work(keyspace: Keyspace[K], options: Options, settings: Settings, stop: Stop) -> None:
+def work[K](keyspace: Keyspace[K], options: Options, settings: Settings, stop: Stop) -> None:
     """An exception that can come at any point, such as SystemExit, ends it without another write."""
     warn = Warner(options.topic)
     if (store := _open(keyspace, options, stop, warn)) is None:
@@ -35,7 +34,7 @@ def work(keyspace: Keyspace[K], options: Options, settings: Settings, stop: Stop
         _Loop(Lasting(options, store, topic, runner, warn), stop).run()
 
 
-def _open(keyspace: Keyspace[K], options: Options, stop: Stop, warn: Warner) -> Store | None:
+def _open[K](keyspace: Keyspace[K], options: Options, stop: Stop, warn: Warner) -> Store | None:
     """Wait for the cluster, whatever timeout the client has."""
     backoff = _FIRST_BACKOFF_SECONDS
     while not stop.requested:
