@@ -3,7 +3,11 @@
 # library is the version in package-lock.json. Building the node does not need this.
 set -eu
 cd "$(dirname "$0")/.."
-command -v npm >/dev/null 2>&1 || build/deps.sh nodejs npm
+major=$(node --version 2>/dev/null | sed -n 's/^v\([0-9]*\).*/\1/p')
+if [ "${major:-0}" -lt 26 ] || ! command -v npm >/dev/null 2>&1; then
+    echo "weblint: the PATH has no Node.js 26 or newer with npm; install it, and put it first" >&2
+    exit 1
+fi
 cd internal/console
 
 if ! cmp -s package-lock.json node_modules/.installed; then
