@@ -35,9 +35,11 @@ build_programs() {
     echo "package: building version $version"
     # The linker finds these archives before the shared libraries.
     mkdir -p "$work/static" "$tree/bin"
-    for lib in snappy lz4 zstd z; do cp "$("${CXX:-g++}" -print-file-name="lib$lib.a")" "$work/static/"; done
+    # The compiler's C++ library may be newer than that of the machines that run the node.
+    for lib in snappy lz4 zstd z stdc++; do cp "$("${CXX:-g++}" -print-file-name="lib$lib.a")" "$work/static/"; done
     flags="-s -w -X github.com/keelstate/keelstate/internal/buildinfo.release=v$version"
-    "$go" build -trimpath -pgo=build/node.pgo -ldflags "$flags -extldflags '-L$work/static'" -o "$tree/bin/keelstate-node" ./cmd/node
+    "$go" build -trimpath -pgo=build/node.pgo -ldflags "$flags -extldflags '-L$work/static -static-libgcc'" \
+        -o "$tree/bin/keelstate-node" ./cmd/node
     CGO_ENABLED=0 "$go" build -trimpath -ldflags "$flags" -o "$tree/bin/" ./cmd/keelctl ./cmd/keelstate-jepsen ./examples/flights
 }
 
@@ -82,12 +84,13 @@ add_jars() (
 
 # pip builds in place, and would pack what an earlier build has left there.
 write_wheel() {
-    build/deps.sh python3-pip python3-setuptools python3-wheel
+    build/python.sh
     mkdir -p "$work/python/src"
     cp LICENSE clients/python/README.md clients/python/pyproject.toml "$work/python/"
     cp -R clients/python/src/keelstate "$work/python/src/"
     build/version.sh stamp "$version" "$work/python/pyproject.toml"
-    /usr/bin/python3 -m pip wheel --quiet --no-index --no-deps --no-build-isolation --wheel-dir "$out" "$work/python"
+    .deps/python/bin/python -m pip wheel --quiet --no-index --no-deps --no-build-isolation \
+        --wheel-dir "$out" "$work/python"
 }
 
 # add_unit PREFIX

@@ -1,5 +1,5 @@
 # The release build on Debian 12: the files of `make install` (docs/install.md).
-ARG GO_IMAGE=golang:1.26.8-bookworm
+ARG GO_IMAGE=golang:1.27.5-bookworm
 ARG BASE_IMAGE=debian:bookworm-slim
 
 # RocksDB takes most of the time, so its layer depends on these two scripts alone.
@@ -18,7 +18,7 @@ RUN make install DESTDIR=/out
 
 FROM ${BASE_IMAGE}
 RUN apt-get update \
- && apt-get install -y --no-install-recommends ca-certificates curl libstdc++6 \
+ && apt-get install -y --no-install-recommends ca-certificates curl \
  && rm -rf /var/lib/apt/lists/* \
  && useradd --system --uid 7401 --home-dir /var/lib/keelstate keelstate \
  && install -d -o keelstate -g keelstate -m 0750 /var/lib/keelstate /var/lib/keelstate-checkpoints

@@ -15,7 +15,7 @@ import (
 
 const unitFile = "/lib/systemd/system/keelstate.service"
 
-var systemLibrary = regexp.MustCompile(`^(libc\.|libm\.|libresolv\.|libstdc\+\+\.|libgcc_s\.|ld-linux)`)
+var systemLibrary = regexp.MustCompile(`^(libc\.|libm\.|libresolv\.|ld-linux)`)
 
 // checkTree checks the files under prefix, which are meant to run from finalPrefix.
 func checkTree(t *testing.T, prefix, finalPrefix string) {
@@ -102,7 +102,7 @@ func TestDebKeepsDataThroughUpgradeAndPurge(t *testing.T) {
 		run(t, "fakeroot", "dpkg", "--root="+root, "--log="+root+"/dpkg.log", "--path-include=*",
 			"--force-script-chrootless,depends,bad-path", action, subject)
 	}
-	contains(t, run(t, "dpkg-deb", "--field", deb, "Depends"), "libc6 (>=", "libstdc++6")
+	contains(t, run(t, "dpkg-deb", "--field", deb, "Depends"), "libc6 (>=")
 	dpkg("--install", deb)
 	checkTree(t, prefix, "/usr")
 	checkFlinkJar(t, prefix)
