@@ -14,6 +14,7 @@ case $release in
 esac
 home=$PWD/.deps/flink
 [ "$release" = 2.2 ] || home=$home-$release
+build/flink-java.sh
 [ ! -f "$home/lib/flink-dist-$version.jar" ] || exit 0
 
 build/deps.sh unzip

@@ -20,10 +20,11 @@ backend_jar=$root/flink/backend/target/keelstate-flink-${release/2.3/2.2}.jar
 distribution=$root/.deps/flink
 [ "$release" = 2.2 ] || distribution+=-$release
 flights_jar=$root/flink/flights/target/flights.jar
+java=$root/.deps/flink-java
 
 init() {
     local file
-    for file in "$distribution/lib" "$backend_jar" "$flights_jar"; do
+    for file in "$distribution/lib" "$backend_jar" "$flights_jar" "$java"; do
         [ -e "$file" ] || { echo "flink.sh: $file is missing; run make flink-jar flink-tools" >&2; exit 1; }
     done
     mkdir -p "$home"/{lib,conf,tmp,input,output}
@@ -83,7 +84,7 @@ EOF
 
 # run CLASS [ARGUMENT...]. The quick compiler and the serial collector suit JVMs that live for a minute.
 run() {
-    FLINK_CONF_DIR=$home/conf FLINK_LIB_DIR=$home/lib FLINK_PLUGINS_DIR=$home/plugins exec java \
+    FLINK_CONF_DIR=$home/conf FLINK_LIB_DIR=$home/lib FLINK_PLUGINS_DIR=$home/plugins exec "$java" \
         -Xmx512m -XX:MaxDirectMemorySize=192m -XX:MaxMetaspaceSize=256m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData \
         --add-opens=java.base/java.{lang,net,io,nio,time,util,util.concurrent,util.concurrent.atomic}=ALL-UNNAMED \
         -Djava.io.tmpdir="$home/tmp" -Dlog4j.configurationFile="$home/conf/log4j.properties" -cp "$home/lib/*" "$@"
