@@ -10,30 +10,8 @@
     </parent>
 
     <!-- The tests in tests/crashtest compile these programs against Flink's distribution, and run them with the
-         jar of one release or another. Maven only runs Checkstyle on them, and fetches japicmp. -->
+         jar of one release or another. Maven only runs Checkstyle on them. -->
     <artifactId>keelstate-flink-compat</artifactId>
     <packaging>pom</packaging>
     <name>Programs of the compatibility tests</name>
-
-    <build>
-        <plugins>
-            <plugin>
-                <artifactId>maven-dependency-plugin</artifactId>
-                <version>3.11.0</version>
-                <configuration>
-                    <artifactItems>
-                        <artifactItem>
-                            <groupId>com.github.siom79.japicmp</groupId>
-                            <artifactId>japicmp</artifactId>
-                            <version>1.1.0</version>
-                            <classifier>jar-with-dependencies</classifier>
-                            <destFileName>japicmp.jar</destFileName>
-                            <overWrite>true</overWrite>
-                        </artifactItem>
-                    </artifactItems>
-                    <outputDirectory>${project.build.directory}</outputDirectory>
-                </configuration>
-            </plugin>
-        </plugins>
-    </build>
 </project>

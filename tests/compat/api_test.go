@@ -14,6 +14,7 @@ import (
 
 const (
 	module         = "github.com/keelstate/keelstate"
+	rawMessage     = "encoding/json.RawMessage"
 	apidiffVersion = "v0.0.0-20261211212107-2c960c75c82f"
 )
 
@@ -64,12 +65,17 @@ var (
 
 // breaking returns the lines of apidiff's report, without those that only say that
 // a type in an exported signature comes from an internal package that has moved.
-// No program outside the module can name such a type.
+// No program outside the module can name such a type. It also leaves out the change of
+// json.RawMessage into an alias, which Go 1.27 made after the releases were recorded.
 func breaking(report string) (changes []string) {
 	for line := range strings.Lines(report) {
 		line = strings.TrimSpace(line)
 		if m := changedType.FindStringSubmatch(line); m != nil && m[1] != m[2] &&
 			internalPath.ReplaceAllString(m[1], "internal/") == internalPath.ReplaceAllString(m[2], "internal/") {
+			continue
+		}
+		if m := changedType.FindStringSubmatch(line); m != nil && strings.Contains(m[1], rawMessage) &&
+			m[1] == strings.ReplaceAll(m[2], "encoding/json/jsontext.Value", rawMessage) {
 			continue
 		}
 		changes = append(changes, line)
@@ -108,6 +114,20 @@ func TestCompatGoAPIAllowsOnlyInternalMoves(t *testing.T) {
 	} {
 		if changes := breaking(in(write(c.internal, c.signature), "-incompatible", old)); (len(changes) > 0) != c.breaks {
 			t.Errorf("%+v: got %q", c, changes)
+		}
+	}
+}
+
+func TestCompatGoAPIAllowsOnlyTheAliasOfRawMessage(t *testing.T) {
+	for change, breaks := range map[string]bool{
+		"encoding/json.RawMessage to encoding/json/jsontext.Value":           false,
+		"Codec[encoding/json.RawMessage] to Codec[encoding/json.RawMessage]": false,
+		"encoding/json.RawMessage to []byte":                                 true,
+		"encoding/json.RawMessage to *encoding/json/jsontext.Value":          true,
+		"Codec[int] to Codec[int]":                                           true,
+	} {
+		if changes := breaking("- ./p.V: changed from " + change); (len(changes) > 0) != breaks {
+			t.Errorf("%s: got %q", change, changes)
 		}
 	}
 }

@@ -32,7 +32,7 @@ var (
 	helpCommands = regexp.MustCompile(`(?s)\nAvailable Commands:\n(.*?)\n\n`)
 	helpAliases  = regexp.MustCompile(`\nAliases:\n +(.*)`)
 	// Both have the groups shorthand, name, type and description.
-	helpCobraFlag = regexp.MustCompile(`(?m)^  (?:(-\w),|   ) (--[\w-]+)( \S+)?  +(.*)`)
+	helpCobraFlag = regexp.MustCompile(`(?m)^  (?:(-\w),|   ) (--[\w-]+)(?:\[=true\|false\])?( \S+)?  +(.*)`)
 	helpGoFlag    = regexp.MustCompile(`(?m)^  ()(-[\w-]+)( \w+)?\n +\t(.*)`)
 	helpDefault   = regexp.MustCompile(`\(default [^()]*\)$`)
 )

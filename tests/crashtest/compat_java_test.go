@@ -80,9 +80,10 @@ func TestFlinkCompatJavaAPIAllowsOnlyAdditions(t *testing.T) {
 	}
 }
 
-// fetchJapicmp gets the version that flink/compat/pom.xml pins.
+// fetchJapicmp gets the version that flink/compat/japicmp.xml pins.
 var fetchJapicmp = sync.OnceValue(func() error {
-	cmd := exec.Command("mvn", "--batch-mode", "--quiet", "-f", "../../flink/compat/pom.xml", "dependency:copy")
+	cmd := exec.Command("mvn", "--batch-mode", "--quiet", "-f", "../../flink/compat/japicmp.xml",
+		"dependency:copy-dependencies")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("fetching japicmp: %w\n%s", err, out)
 	}
@@ -102,9 +103,9 @@ func compareJavaAPI(t *testing.T, oldJar, newJar string) (report string, compati
 	path := strings.Join(append(libraries, newJar), ":")
 	public := filepath.Join(t.TempDir(), "public.jar")
 	copyPublicClasses(t, public, newJar)
-	cmd := javaCommand(t, "-jar", "../../flink/compat/target/japicmp.jar", "--old", oldJar, "--new", public,
-		"--old-classpath", oldJar+":"+path, "--new-classpath", path, "--only-modified",
-		"--error-on-binary-incompatibility", "--error-on-source-incompatibility")
+	cmd := javaCommand(t, "-cp", "../../flink/compat/target/japicmp/*", "japicmp.JApiCmp",
+		"--old", oldJar, "--new", public, "--old-classpath", oldJar+":"+path, "--new-classpath", path,
+		"--only-modified", "--error-on-binary-incompatibility", "--error-on-source-incompatibility")
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &out
 	err := procs.Run(cmd)
