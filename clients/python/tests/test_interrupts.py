@@ -1,6 +1,7 @@
 """Signal handlers at every point of a call, and nodes that hang."""
 
 import asyncio
+import dis
 import os
 import signal
 import subprocess
@@ -31,6 +32,11 @@ with Client(sys.argv[1], direct=True, timeout=90) as client:
 """
 
 
+def entering(frame: FrameType) -> bool:
+    """Say whether the frame is calling __enter__ for a with statement. Python handles no signal there."""
+    return frame.f_code.co_code[frame.f_lasti - 2] == dis.opmap["LOAD_SPECIAL"]
+
+
 class Interrupter:
     """Runs a handler where Python looks for signals: as a function begins, and after a built-in one."""
 
@@ -43,7 +49,8 @@ class Interrupter:
         before = len(self.seen)
 
         def profile(frame: FrameType, event: str, _: object) -> None:
-            if event in ("call", "c_return") and (point := self._point_of(frame)) and point not in self.seen:
+            looks = event == "call" or event == "c_return" and not entering(frame)
+            if looks and (point := self._point_of(frame)) and point not in self.seen:
                 self.seen.add(point)
                 sys.setprofile(None)
                 handler()

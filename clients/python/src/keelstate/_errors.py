@@ -40,7 +40,7 @@ class Error(Exception):
     of each part. `ordinal` is the position in its batch of the mutation or condition at fault, if one is.
     """
 
-    result: Result | None = None
+    result: "Result | None" = None  # quoted, so that programs can read the annotations
     ordinal: int | None = None
 
     def __init__(self, reason: str, message: str, field: str = "") -> None:
