@@ -30,7 +30,7 @@
             <property name="allowedAnnotations" value=""/>
         </module>
         <module name="JavadocVariable">
-            <property name="scope" value="public"/>
+            <property name="accessModifiers" value="public"/>
         </module>
 
         <module name="ConstantName"/>

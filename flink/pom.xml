@@ -34,6 +34,7 @@
         <forst.version>2.2.0</forst.version>
         <!-- The SQL tests on 2.1 take this module from 2.2 too. -->
         <test-connector.version>${forst.version}</test-connector.version>
+        <junit.version>6.1.3</junit.version>
         <mockito.version>5.25.0</mockito.version>
         <slf4j.version>1.7.36</slf4j.version>
     </properties>
@@ -43,7 +44,7 @@
             <dependency>
                 <groupId>org.junit</groupId>
                 <artifactId>junit-bom</artifactId>
-                <version>6.1.3</version>
+                <version>${junit.version}</version>
                 <type>pom</type>
                 <scope>import</scope>
             </dependency>

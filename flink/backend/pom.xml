@@ -207,7 +207,7 @@
                                         <!-- Only the coordinates of the backend and the client stay. -->
                                         <exclude>%regex[META-INF/maven/(?!io.keelstate/.*properties).*]</exclude>
                                         <exclude>META-INF/proguard/**</exclude>
-                                        <exclude>META-INF/io.netty.versions.properties</exclude>
+                                        <exclude>META-INF/*io.netty.versions.properties</exclude>
                                         <exclude>META-INF/services/reactor.*</exclude>
                                         <exclude>**/*.proto</exclude>
                                         <!-- Unused, and under licences of their own. -->

@@ -13,6 +13,11 @@
     <artifactId>keelstate-flink-conformance</artifactId>
     <name>Flink's SQL tests on the Keelstate state backend</name>
 
+    <properties>
+        <!-- Flink's suites need the legacy search for methods, which JUnit 6 no longer has. -->
+        <junit.version>5.14.5</junit.version>
+    </properties>
+
     <dependencies>
         <dependency>
             <groupId>io.keelstate</groupId>
@@ -137,7 +142,7 @@
         <dependency>
             <groupId>org.mockito</groupId>
             <artifactId>mockito-core</artifactId>
-            <version>5.15.2</version>
+            <version>${mockito.version}</version>
             <scope>test</scope>
         </dependency>
     </dependencies>

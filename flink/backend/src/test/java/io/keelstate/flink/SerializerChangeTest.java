@@ -85,8 +85,8 @@ class SerializerChangeTest {
         (newer ? List.of(TreeSet.class, ArrayDeque.class) : List.of(ArrayDeque.class, TreeSet.class))
                 .forEach(config::registerKryoType);
         return switch (change) {
-            case POJO ->
-                    new Version(TypeInformation.of(pojo).createSerializer(config), n -> JobClassesTest.order(pojo, n));
+            case POJO -> new Version(TypeInformation.of(pojo).createSerializer(config),
+                    n -> JobClassesTest.order(pojo, n));
             case AVRO -> new Version(new AvroSerializer<>(pojo), n -> JobClassesTest.order(pojo, n));
             case KRYO -> new Version(new KryoSerializer<>(Object.class, config), n -> new TreeSet<>(List.of(n, -1)));
             case CUSTOM -> new Version((TypeSerializer<Object>) (Object) new Account.Serializer(Account.jobVersion),
