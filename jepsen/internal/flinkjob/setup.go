@@ -70,7 +70,7 @@ func checkout(executable string) string {
 }
 
 func checkJava() error {
-	const remedy = "put Java 17 or later first on the PATH"
+	const remedy = "put Java 17 or later first on the PATH; make java-tools says what the build needs"
 	out, err := exec.Command("java", "-version").CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("java does not run (%w); %s", err, remedy)
