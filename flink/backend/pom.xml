@@ -207,6 +207,8 @@
                                         <!-- Only the coordinates of the backend and the client stay. -->
                                         <exclude>%regex[META-INF/maven/(?!io.keelstate/.*properties).*]</exclude>
                                         <exclude>META-INF/proguard/**</exclude>
+                                        <!-- Guava's copy of the Apache licence, which LICENSE.txt holds too. -->
+                                        <exclude>META-INF/LICENSE</exclude>
                                         <exclude>META-INF/*io.netty.versions.properties</exclude>
                                         <exclude>META-INF/services/reactor.*</exclude>
                                         <exclude>**/*.proto</exclude>
