@@ -67,7 +67,7 @@ func checkDistVersion(t *testing.T, version string) {
 	}
 
 	contains(t, readZipped(t, wheel, python+".dist-info/METADATA"), "\nVersion: "+pipVersion(version)+"\n")
-	contains(t, readZipped(t, wheel, python+".dist-info/LICENSE"), "Apache License")
+	contains(t, readZipped(t, wheel, python+".dist-info/licenses/LICENSE"), "Apache License")
 	checkJarVersion(t, java+".jar", "keelstate-client", version)
 	contains(t, read(t, java+".pom"), "keelstate-client</artifactId>\n    <version>"+version+"</version>")
 	contains(t, run(t, "dpkg-deb", "--field", deb), "\nVersion: "+debian+"\n")
