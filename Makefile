@@ -166,7 +166,7 @@ test-packages: deps ## test the packages, make install and the Helm chart outsid
 .PHONY: test-containers test-vm
 live_test = $(GO) test ./tests/packaging -tags packages,live -count=1 -v -timeout 2h
 
-test-containers: $(if $(COLD),deps,rocksdb-release) ## build the image and run the compose file, as root: COLD=1
+test-containers: deps ## build the image and run the compose file, as root: COLD=1
 	@build/deps.sh podman runc netavark aardvark-dns catatonit iptables iproute2 procps curl
 	@GO="$(GO)" build/packagetools.sh docker-compose
 	@$(live_test) -exec "'$(CURDIR)/build/podman-sandbox.sh'" -run '^TestKillContainers$$' $(if $(COLD),-cold)

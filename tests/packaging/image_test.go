@@ -14,7 +14,7 @@ import (
 	"github.com/keelstate/keelstate/tests/procs"
 )
 
-var cold = flag.Bool("cold", false, "build the image without this machine's RocksDB and Go caches")
+var cold = flag.Bool("cold", false, "build the image without the last run's RocksDB and this machine's Go caches")
 
 // baseImages makes stand-ins for the official images and returns the build arguments that use them.
 func baseImages(t *testing.T) []string {
@@ -29,11 +29,10 @@ func baseImages(t *testing.T) []string {
 	extra := t.TempDir()
 	run(t, "install", "-D", "/etc/ssl/certs/ca-certificates.crt", extra+"/etc/ssl/certs/host.pem")
 	if !*cold {
-		// The real path of .deps is in the compiler's flags, and so in the keys of Go's build cache.
-		deps := line(t, "realpath", "../../.deps")
-		check(t, os.Mkdir(extra+"/src", 0o755))
-		check(t, os.Symlink(deps, extra+"/src/.deps"))
-		mount(deps+"/rocksdb-release", deps+"/rocksdb-release:ro")
+		// The image's compiler cannot link the RocksDB that this machine's newer one has built.
+		rocksdb := line(t, "realpath", "--canonicalize-missing", "../../.deps/rocksdb-image")
+		check(t, os.MkdirAll(rocksdb, 0o755))
+		mount(rocksdb, "/src/.deps/rocksdb-release")
 		mount(goEnv("GOCACHE"), "/root/.cache/go-build")
 		mount(goEnv("GOMODCACHE"), "/root/go/pkg/mod")
 	}
