@@ -73,8 +73,9 @@
             <id>classpath</id>
             <dependencies>
                 <dependency>
+                    <!-- flink-s3-fs-hadoop calls Subject.getSubject, which throws on Java 25. -->
                     <groupId>org.apache.flink</groupId>
-                    <artifactId>flink-s3-fs-hadoop</artifactId>
+                    <artifactId>flink-s3-fs-presto</artifactId>
                     <version>${flink.version}</version>
                     <scope>runtime</scope>
                     <exclusions>

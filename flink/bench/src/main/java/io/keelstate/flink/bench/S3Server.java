@@ -29,14 +29,10 @@ final class S3Server implements AutoCloseable {
         }
         Configuration s3 = new Configuration();
         s3.setString("s3.endpoint", "http://" + address);
-        s3.setString("s3.endpoint.region", "us-east-1");
-        s3.setString("s3.path.style.access", "true");
+        s3.setString("s3.path-style-access", "true");
         s3.setString("s3.access-key", KEY);
         s3.setString("s3.secret-key", KEY);
-        // The service keeps objects as files, so it cannot delete the marker of a directory that has some.
-        s3.setString("s3.directory.marker.retention", "keep");
-        // The usual chain of providers would ask the network for credentials.
-        s3.setString("s3.aws.credentials.provider", "org.apache.hadoop.fs.s3a.SimpleAWSCredentialsProvider");
+        // The SDK must not ask the network for credentials or a region.
         System.setProperty("com.amazonaws.sdk.disableEc2Metadata", "true");
         System.setProperty("aws.java.v1.disableDeprecationAnnouncement", "true");
         FileSystem.initialize(s3, null);
