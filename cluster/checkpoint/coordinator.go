@@ -308,7 +308,8 @@ func (c *Coordinator) hopeless(in *Input, r *meta.Checkpoint, shards []*meta.Che
 		}
 		for _, s := range shards {
 			if since, down := c.downSince[s.Uploader]; notUploaded(s) && down && in.Now-since >= in.Config.Lost {
-				return fmt.Sprintf("shard %s: node %s, which uploads it, is down", s.Group, s.Uploader)
+				return fmt.Sprintf("shard %s: node %s, which uploads it, is down; "+
+					"take another checkpoint, which a replica that is up will upload", s.Group, s.Uploader)
 			}
 		}
 	}

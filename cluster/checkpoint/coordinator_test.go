@@ -99,7 +99,8 @@ func TestCheckpointFails(t *testing.T) {
 			k.none(time.Minute - time.Millisecond)
 			k.step(time.Millisecond)
 		}},
-		{"uploader down", "shard S1: node n2, which uploads it, is down", func(k *kit) {
+		{"uploader down", "shard S1: node n2, which uploads it, is down; " +
+			"take another checkpoint, which a replica that is up will upload", func(k *kit) {
 			k.dead["n2"] = true
 			k.none(0)
 			k.none(4 * time.Second)
