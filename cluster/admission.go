@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/keelstate/keelstate/broadcast"
@@ -118,8 +120,12 @@ func (n *Node) admit(a admission, from base.NodeID) error {
 // is still missing.
 func (n *Node) admitAll(ctx context.Context, s *system.System, v *meta.View, spec meta.FoundingSpec) string {
 	peers := map[base.NodeID]string{}
-	for _, m := range spec.Nodes {
-		peers[m.ID] = m.RaftAddr
+	spec.Nodes = slices.Clone(spec.Nodes)
+	for i, m := range spec.Nodes {
+		if rec := v.Node(m.ID); rec != nil { // a repeated init may have corrected the address
+			spec.Nodes[i].RaftAddr = rec.RaftAddr
+		}
+		peers[m.ID] = spec.Nodes[i].RaftAddr
 	}
 	peers[n.opts.NodeID] = n.RaftAddr()
 	problem := ""
@@ -129,6 +135,9 @@ func (n *Node) admitAll(ctx context.Context, s *system.System, v *meta.View, spe
 		}
 		if err := n.admitOne(ctx, s, m, admission{Peers: peers}); err != nil {
 			problem = fmt.Sprintf("node %s at %s: %v", m.ID, m.RaftAddr, err)
+			if errors.Is(err, base.ErrUnavailable) {
+				problem += "; start it, or repeat the init with its --raft-addr"
+			}
 			n.logger.Warn("admitting a node", "admitted", string(m.ID), "addr", m.RaftAddr, "error", err)
 		}
 	}

@@ -242,24 +242,24 @@ func (n *Node) continueFounding(ctx context.Context, want meta.FoundingSpec) (*F
 // recordFounding makes the founding an operation of the system group, unless it
 // is one (resumed).
 func (n *Node) recordFounding(ctx context.Context, s *system.System, want meta.FoundingSpec) (op *meta.Operation, resumed bool, rev base.Revision, err error) {
-	record := func(spec meta.FoundingSpec) (before bool, err error) {
+	record := func(spec meta.FoundingSpec, readdress bool) (before bool, err error) {
 		rev, err = s.Update(ctx, func(v *meta.View) (txn broadcast.Txn, err error) {
 			if before = v.Cluster() != nil; !before && spec.Restore != nil && spec.Restore.Asks() {
 				return txn, base.ErrNotReady // only the founder knows which checkpoint it is
 			}
 			txn, op, err = meta.FoundTxn(v, meta.Founding{Spec: spec, Self: n.opts.NodeID, Cluster: n.Identity().Cluster,
-				FormatVersion: meta.VersionInitial, NowMs: n.wallMs()})
+				FormatVersion: meta.VersionInitial, NowMs: n.wallMs(), Readdress: readdress})
 			return txn, err
 		})
 		return before, err
 	}
 	if begun := n.Identity().Founding; begun != nil && begun.Checkpoint != nil {
 		// What this node has begun counts, whatever is asked for now.
-		if resumed, err = record(n.foundingSpec(*begun)); err == nil {
-			_, err = record(want)
+		if resumed, err = record(n.foundingSpec(*begun), false); err == nil {
+			_, err = record(want, true)
 		}
 	} else {
-		resumed, err = record(want)
+		resumed, err = record(want, true)
 	}
 	if err == nil {
 		n.poke()

@@ -116,6 +116,8 @@ type Founding struct {
 	// FormatVersion is the newest format that may be written.
 	FormatVersion int
 	NowMs         uint64
+	// Readdress gives nodes that the founding still waits for the addresses of Spec.
+	Readdress bool
 }
 
 // FoundTxn founds the cluster: its record, the nodes as joining, and the
@@ -135,7 +137,11 @@ func FoundTxn(v *View, f Founding) (broadcast.Txn, *Operation, error) {
 	}
 	if v.Cluster() != nil {
 		op, err := sameFounding(v, spec)
-		return broadcast.Txn{}, op, err
+		if err != nil || !f.Readdress {
+			return broadcast.Txn{}, op, err
+		}
+		txn, err := readdressTxn(v, spec.Nodes)
+		return txn, op, err
 	}
 	if f.Cluster == "" || f.FormatVersion < 1 {
 		return broadcast.Txn{}, nil, base.Invalid("cluster", "a founding needs an id and a format version")
@@ -198,8 +204,8 @@ func sameFounding(v *View, want FoundingSpec) (*Operation, error) {
 	if op == nil {
 		return nil, refuse("nodes", "the record of the founding is missing")
 	}
-	if !slices.Equal(have.Nodes, want.Nodes) {
-		return nil, refuse("nodes", "the cluster was founded with another list of nodes")
+	if !v.sameFoundingNodes(have.Nodes, want.Nodes) {
+		return nil, refuse("nodes", v.otherFoundingNodes(have.Nodes))
 	}
 	for _, n := range []struct {
 		field      string

@@ -81,6 +81,8 @@ func (s *Survey) nodeProblems(lostQuorum bool) []string {
 			text := fmt.Sprintf("node %s cannot be reached: %s", node.ID, why)
 			if lostQuorum { // node replace needs a quorum
 				text, _, _ = strings.Cut(text, "; start it")
+			} else if node.DiskID == "" && s.View.FoundingUnderWay() { // nothing can be replaced yet
+				text += "; start it, or repeat keelctl cluster init with its --raft-addr"
 			} else if !strings.Contains(why, "keelctl") {
 				text += fmt.Sprintf("; start it, or, if its disk is lost, start it empty and run: keelctl node "+
 					"replace %s", node.ID)
