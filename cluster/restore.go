@@ -96,13 +96,13 @@ func (n *Node) look(ctx context.Context, key string, l *restoreLook) (*foundChec
 	if cluster, latest := strings.CutSuffix(key, "/latest"); latest {
 		number, err := snapshot.Latest(ctx, n.opts.Objects, base.ClusterID(cluster))
 		if err != nil {
-			return nil, notRestored(err)
+			return nil, notRestored(err, n.opts.ObjectsURI)
 		}
 		key = snapshot.MetadataKey(base.ClusterID(cluster), number)
 	}
 	c, sum, err := snapshot.ReadCheckpoint(ctx, n.opts.Objects, key, meta.Sum{})
 	if err != nil {
-		return nil, notRestored(err)
+		return nil, notRestored(err, n.opts.ObjectsURI)
 	}
 	if err := n.canRestore(c); err != nil {
 		return nil, err
@@ -112,7 +112,7 @@ func (n *Node) look(ctx context.Context, key string, l *restoreLook) (*foundChec
 		l.of.Store(int64(objects))
 	}})
 	if err != nil {
-		return nil, notRestored(err)
+		return nil, notRestored(err, n.opts.ObjectsURI)
 	}
 	return &foundCheckpoint{metadata: c, sum: sum, Checkpoint: Checkpoint{
 		Key: key, Cluster: c.ClusterID, Number: c.Number, CreatedMs: c.CreatedMs, KeyGroups: c.M, Engine: c.Engine,
@@ -122,14 +122,15 @@ func (n *Node) look(ctx context.Context, key string, l *restoreLook) (*foundChec
 
 // notRestored says that nothing was done. A checkpoint that is not whole is
 // refused for good: its error is not one whose outcome is unknown.
-func notRestored(err error) error {
+func notRestored(err error, store string) error {
 	s := base.SentinelOf(err)
 	switch {
 	case errors.Is(err, base.ErrCorrupt), errors.Is(err, base.ErrFormatVersion):
 		s = base.ErrConflict
 	case errors.Is(err, base.ErrNotFound):
 		s = base.ErrNotFound
-		err = fmt.Errorf("%w; name it as CLUSTER/latest or CLUSTER/NUMBER, where CLUSTER is a folder of the store", err)
+		err = fmt.Errorf("%w; the nodes' --object-store is %s. If that is the right store, name the checkpoint as "+
+			"CLUSTER/latest or CLUSTER/NUMBER, where CLUSTER is a folder in it", err, store)
 	case errors.Is(err, base.ErrObjectStore):
 		s = base.ErrNotReady
 	}

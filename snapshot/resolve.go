@@ -39,6 +39,10 @@ func ResolveName(ctx context.Context, store objectstore.Store, storeURI, name st
 			return metadataIn(folder), nil
 		}
 	}
+	if names[0] == "" && name != "" {
+		return "", base.Invalid("restore", fmt.Sprintf("%.200q is the object store itself and names no checkpoint; "+
+			"add /CLUSTER/latest or /CLUSTER/NUMBER, where CLUSTER is a folder in it", name))
+	}
 	return key, err
 }
 

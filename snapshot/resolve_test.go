@@ -1,11 +1,14 @@
 package snapshot_test
 
 import (
+	"errors"
 	"net/url"
 	"os"
 	"path"
+	"strings"
 	"testing"
 
+	"github.com/keelstate/keelstate/internal/base"
 	"github.com/keelstate/keelstate/snapshot"
 )
 
@@ -38,6 +41,15 @@ func TestSavepointIsFoundByItsNumber(t *testing.T) {
 	for name, want := range map[string]string{"/7": key, "/8": snapshot.MetadataKey(cluster, 8)} {
 		if got, err := snapshot.ResolveName(testCtx(t), s, "file:///store", string(cluster)+name); got != want || err != nil {
 			t.Errorf("%s: got %q, %v; want %q", name, got, err, want)
+		}
+	}
+}
+
+func TestTheStoreItselfIsNoCheckpoint(t *testing.T) {
+	for _, name := range []string{"file:///store", "file:///store/"} {
+		_, err := snapshot.ResolveName(testCtx(t), openStore(t), "file:///store", name)
+		if !errors.Is(err, base.ErrInvalid) || !strings.Contains(err.Error(), "is the object store itself") {
+			t.Errorf("%s: %v", name, err)
 		}
 	}
 }

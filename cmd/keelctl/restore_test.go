@@ -20,6 +20,7 @@ func TestInitRefusesACheckpointThatIsNotThere(t *testing.T) {
 		says  string
 	}{
 		{"--restore nobody/latest", exitNotFound, "nobody"},
+		{"--restore nobody/latest", exitNotFound, "--object-store is file://"},
 		{"--restore nobody/7", exitNotFound, "0000000007"},
 		{"--restore nobody/7 --dry-run", exitNotFound, "0000000007"},
 		{"--restore s3://elsewhere/nobody/7", exitUsage, "object store"},
