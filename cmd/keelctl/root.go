@@ -132,7 +132,7 @@ applied, 2 usage, 3 not found, 4 refused, 5 unavailable, 6 unhealthy,
 	f.StringSliceVar(&a.columns, "columns", nil, "print only these columns or keys of an item")
 	f.BoolVar(&a.quiet, "quiet", false, "print only errors on stderr")
 	f.BoolVar(&a.noInput, "no-input", false, "never ask; without --yes a destructive command is refused")
-	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usage(err) })
+	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usage(withDashAdvice(err)) })
 	root.AddCommand(a.clusterCommand(), a.nodeCommand(), a.shardCommand(), a.operationCommand(), a.checkpointCommand(), a.savepointCommand(), a.participantCommand(), a.stateCommand(), a.quotaCommand(),
 		a.valueCommand(), a.listCommand(), a.mapCommand(), a.reducingCommand(), a.aggregatingCommand(),
 		a.broadcastCommand(), a.opstateCommand(), a.markCommand(), a.mergeCommand(), a.keysCommand(), a.scanCommand(), a.importCommand(), a.exportCommand(),
@@ -143,6 +143,16 @@ applied, 2 usage, 3 not found, 4 refused, 5 unavailable, 6 unhealthy,
 	a.root = root
 	finish(root)
 	return root
+}
+
+// withDashAdvice explains a negative number that was taken for a flag.
+func withDashAdvice(err error) error {
+	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
+		if text := unknown.GetSpecifiedShortnames(); text != "" && strings.ContainsAny(text[:1], "0123456789.") {
+			return fmt.Errorf("%w; give all flags first, and then -- before a value that starts with -", err)
+		}
+	}
+	return err
 }
 
 // finish gives groups and generated commands what every command has.

@@ -25,6 +25,7 @@ func TestHelpVersionAndMessages(t *testing.T) {
 	for line, want := range map[string]string{
 		"--version": "keelctl version " + binaryVersion(), "keys --help": "without it all namespaces", "scan --help": "without it all namespaces",
 		"participant remove \x1b[2J": `\x1b[2J`, "value set k v x --key k -o raw": "it is for the get commands",
+		"value set k v --key k -3": "-- before a value", "value set k v --key k -.5": "-- before a value",
 	} {
 		if _, stdout, stderr := keelctl(on, strings.Fields(line)...); !strings.Contains(stdout+stderr, want) {
 			t.Errorf("%q prints %q, want %q", line, stdout+stderr, want)
