@@ -136,7 +136,7 @@ func inject(nodes []*host.Node, description string, do, undo func(*host.Node) er
 func (e *Env) groupLacks(needs ...host.Capability) error {
 	for _, n := range e.Fleet.Nodes {
 		if n.Group == nil {
-			return errors.New("the fleet was started without control groups")
+			return errors.New("the fleet was started without control groups, which need root")
 		}
 	}
 	return e.Fleet.Caps.Lacks(needs...)
