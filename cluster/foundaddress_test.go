@@ -26,8 +26,8 @@ func TestRepeatedInitCorrectsAnAddress(t *testing.T) {
 		for _, wrong := range []cluster.FoundSpec{mistyped, withAddress(k.Spec(), 2, "n3:8"), mistyped} {
 			k.Eventually("the init says where it looks for the node", func() error {
 				reply, err := k.Node(0).Init(initCtx(t, 2*time.Second), wrong)
-				if err == nil && !(strings.Contains(reply.Problem, "n3 at "+wrong.Nodes[2].RaftAddr) &&
-					strings.Contains(reply.Problem, "repeat the init")) {
+				if err == nil && (!strings.Contains(reply.Problem, "n3 at "+wrong.Nodes[2].RaftAddr) ||
+					!strings.Contains(reply.Problem, "repeat the init")) {
 					err = errors.New(reply.Problem)
 				}
 				return err
