@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -184,6 +185,14 @@ func (n *Node) alive() map[base.NodeID]bool {
 	for _, m := range n.opts.Gossip.Members() {
 		alive[m.Node] = !m.Unbound || m.Node == n.opts.NodeID
 	}
+	return alive
+}
+
+// reachable trusts the node's own connections over gossip, which takes about ten seconds to notice a dead node, and
+// knows no other node if none was given a --join.
+func (n *Node) reachable() map[base.NodeID]bool {
+	alive := n.alive()
+	maps.Copy(alive, n.transport.Reachable())
 	return alive
 }
 

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"maps"
 
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster/internal/backup"
@@ -37,19 +36,12 @@ type backupHost struct{ n *Node }
 
 func (h backupHost) System() (*system.System, error)       { return h.n.founded() }
 func (h backupHost) Changed() <-chan struct{}              { return h.n.changes.wait() }
+func (h backupHost) Alive() map[base.NodeID]bool           { return h.n.reachable() }
 func (h backupHost) Notify()                               { h.n.poke() }
 func (h backupHost) LeaderHint(g base.GroupID) base.NodeID { return h.n.leaderHint(g) }
 func (h backupHost) Spawn(f func())                        { h.n.spawn(f) }
 func (h backupHost) Remove(path string) error              { return h.n.remover.Remove(path) }
 func (h backupHost) WallMs() uint64                        { return h.n.wallMs() }
-
-// Alive trusts the node's own connections over gossip, which takes about ten seconds to notice a dead node, and
-// knows no other node if none was given a --join.
-func (h backupHost) Alive() map[base.NodeID]bool {
-	alive := h.n.alive()
-	maps.Copy(alive, h.n.transport.Reachable())
-	return alive
-}
 
 func (h backupHost) Call(ctx context.Context, node base.NodeID, method uint8, request []byte) ([]byte, error) {
 	return h.n.transport.Call(ctx, node, method, request)

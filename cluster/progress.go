@@ -103,7 +103,7 @@ func (n *Node) askProgress(ctx context.Context, v *meta.View, operation uint64) 
 	for _, rec := range v.Nodes() {
 		nodes[rec.ID] = rec.State == meta.NodeMember
 	}
-	alive, msg := backupHost{n}.Alive(), encodeProgressRequest(operation)
+	alive, msg := n.reachable(), encodeProgressRequest(operation)
 	out := heardProgress{}
 	var mu sync.Mutex
 	var wg sync.WaitGroup
