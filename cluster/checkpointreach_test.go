@@ -70,3 +70,37 @@ func TestCheckpointsNeedNoGossip(t *testing.T) {
 		}
 	})
 }
+
+func TestRollbackAndItsProgressNeedNoGossip(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		g := &gate{}
+		k := newRollingKit(t, testcluster.Options{Engine: "mem", Configure: func(_ int, o *cluster.Options) {
+			o.Gossip, o.Objects = &rumour{}, gatedStore{o.Objects, g}
+		}})
+		large(k.router, k.keys)
+		n, was := k.checkpoint(), k.top.Incarnation
+		k.more()
+		g.shut(k.checkpointKit, n)
+		defer g.lift()
+		ended := make(chan error, 1)
+		go func() {
+			_, err := k.back(0, n, nil)
+			ended <- err
+		}()
+		for node := range 3 {
+			k.Eventually("the node tells of all three replicas", func() error {
+				fetches, err := operationFetches(k.kit, node, meta.OperationRollback)
+				if err != nil {
+					return err
+				}
+				return begun(fetches, 2, nil)
+			})
+		}
+		g.lift()
+		if err := <-ended; err != nil {
+			t.Fatal(err)
+		}
+		k.renew(was)
+		k.holds(n)
+	})
+}

@@ -53,7 +53,11 @@ func TestRepeatedInitCorrectsAnAddress(t *testing.T) {
 		more := k.Spec()
 		more.Shards = 7
 		refused(more, "not 7")
-		if top, err := k.Node(0).Topology(k.ctx(), 0); err == nil && top.Nodes[2].RaftAddr != "n3:9" {
+		top, err := k.Node(0).Topology(k.ctx(), 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if top.Nodes[2].RaftAddr != "n3:9" {
 			t.Errorf("a refused init changed the address to %s", top.Nodes[2].RaftAddr)
 		}
 
@@ -70,5 +74,29 @@ func TestRepeatedInitCorrectsAnAddress(t *testing.T) {
 		k.declare()
 		k.mustWrite(k.put("k", "v"))
 		k.checkHashes()
+	})
+}
+
+func TestRepeatedRestoreCorrectsAnAddress(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		k, keys, want, c := checkpointed(t)
+		next := k.sharing(testcluster.Options{Nodes: 3, Shards: 2, KeyGroups: 12})
+		mistyped := withAddress(next.restoreSpec(c.URI), 2, "n3:9")
+		next.Eventually("the init says where it looks for the node", func() error {
+			reply, err := next.Node(0).Init(initCtx(t, 2*time.Second), mistyped)
+			if err == nil && !strings.Contains(reply.Problem, "n3 at n3:9") {
+				err = errors.New(reply.Problem)
+			}
+			return err
+		})
+		next.Restart(0) // the founder resumes with the list that it began with
+		if got := next.restored(c.URI).contents(keys); !slices.Equal(got, want) {
+			t.Errorf("restored\n%q\nwant\n%q", got, want)
+		}
+		next.Restart(0)
+		next.WaitReady()
+		if got := newRouter(next).top.Nodes[2].RaftAddr; got != next.Spec().Nodes[2].RaftAddr {
+			t.Errorf("after a restart, n3 is at %s", got)
+		}
 	})
 }
