@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/internal/base"
@@ -343,6 +344,10 @@ func testStats(h *harness) {
 	}
 	h.flush()
 	st := s.Stats()
+	// RocksDB tells its listener of a flush after the files are in place, so Flush can return first.
+	for deadline := time.Now().Add(time.Minute); st.LastFlush == 0 && time.Now().Before(deadline); st = s.Stats() {
+		time.Sleep(time.Millisecond)
+	}
 	if st.Implementation != h.driver.Name() || st.Keys == 0 || st.DiskBytes == 0 || st.LastFlush <= 0 || st.WriteStalled {
 		h.Fatalf("stats %+v of driver %q", st, h.driver.Name())
 	}
