@@ -66,7 +66,7 @@ func Fetch(ctx context.Context, src Source, m *Manifest, dir string, o FetchOpti
 		return fmt.Errorf("fetching snapshot: %w", err)
 	}
 	defer root.Close()
-	f := &fetch{src: src, root: root, dir: dir, opts: o}
+	f := &fetch{src: src, root: root, dir: dir, opts: o, openPart: openPartFile}
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(o.Parallel)
 	for i := range m.Files {
@@ -114,6 +114,21 @@ type fetch struct {
 	root *os.Root
 	dir  string
 	opts FetchOptions
+
+	openPart func(root *os.Root, name string) (partFile, error) // tests give it a faulty disk
+}
+
+// partFile is a file that is being fetched.
+type partFile interface {
+	io.ReadWriteSeeker
+	io.WriterAt
+	io.Closer
+	Truncate(size int64) error
+	Sync() error
+}
+
+func openPartFile(root *os.Root, name string) (partFile, error) {
+	return root.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o640)
 }
 
 func (f *fetch) progress(n int64, fetched bool) {
@@ -175,7 +190,7 @@ func (f *fetch) isRight(ctx context.Context, dir string, want *File) (bool, erro
 // attempt stopped, and gives it its name when it is verified and durable.
 func (f *fetch) download(ctx context.Context, want *File) error {
 	part := want.Name + partSuffix
-	out, err := f.root.OpenFile(part, os.O_RDWR|os.O_CREATE, 0o640)
+	out, err := f.openPart(f.root, part)
 	if err != nil {
 		return err
 	}
@@ -186,7 +201,10 @@ func (f *fetch) download(ctx context.Context, want *File) error {
 		err = f.body(ctx, out, want, have, h)
 	}
 	if err == nil {
-		err = out.Sync()
+		if err = out.Sync(); err != nil {
+			// The disk may have lost any of it, which the next attempt would blame on the source.
+			return errors.Join(err, out.Close(), f.root.Remove(part))
+		}
 	}
 	if cerr := out.Close(); err == nil {
 		err = cerr
@@ -205,9 +223,10 @@ func (f *fetch) download(ctx context.Context, want *File) error {
 	return f.root.Rename(part, want.Name)
 }
 
-// resume hashes what is there of a part and returns its length.
-func (f *fetch) resume(out *os.File, want *File, h hash.Hash) (int64, error) {
-	n, err := io.Copy(h, out)
+// resume hashes what is there of a part and returns its length. It writes those bytes again: after a write to the disk
+// has failed, they may be in the page cache alone and count as clean, so that no fsync would store them.
+func (f *fetch) resume(out partFile, want *File, h hash.Hash) (int64, error) {
+	n, err := io.Copy(io.MultiWriter(h, io.NewOffsetWriter(out, 0)), out)
 	if err != nil {
 		return 0, err
 	}
@@ -222,7 +241,7 @@ func (f *fetch) resume(out *os.File, want *File, h hash.Hash) (int64, error) {
 	return 0, out.Truncate(0)
 }
 
-func (f *fetch) body(ctx context.Context, out *os.File, want *File, have int64, h hash.Hash) error {
+func (f *fetch) body(ctx context.Context, out io.Writer, want *File, have int64, h hash.Hash) error {
 	if have == want.Size {
 		return nil
 	}
