@@ -12,4 +12,5 @@
 //	JB2  A shard releases only the marks that the survey has seen, and only in that incarnation.
 //	JB3  A point's record goes before its pins, so a listed point never loses a pin to this package.
 //	JB4  Time counts towards an expiry only while a leader watches, by its monotonic clock.
+//	JB5  A node remembers traffic and restarts by its monotonic clock, so a wrong wall clock leaves no trace.
 package jobs

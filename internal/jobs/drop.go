@@ -40,7 +40,14 @@ func (m *Manager) Drop(ctx context.Context, key Key, dryRun bool) (*Job, error) 
 	for id := range job.part.Marks {
 		r.addMark(job, id)
 	}
-	return job, m.remove(ctx, r)
+	if err := m.remove(ctx, r); err != nil {
+		return job, err
+	}
+	// Former leaders remember the job too. A node that misses this forgets it after restartGapMs.
+	ctx, cancel := context.WithTimeout(ctx, staleTimeout)
+	defer cancel()
+	m.askAll(ctx, v, request{Dropped: key.ID})
+	return job, nil
 }
 
 func checkDrop(job *Job, all []*Job) error {

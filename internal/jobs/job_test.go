@@ -167,7 +167,7 @@ func TestGoldenCalls(t *testing.T) {
 		Throttled: 10, Refused: 11,
 		Alerts: []Alert{{Stalled, "title", "cause", "remedy", "command"}}}
 	got, err := json.MarshalIndent([]any{
-		request{true, true, &release{2, map[uint32]map[string]bool{7: {"m": true}}}, true, &part{1, 2}},
+		request{true, true, &release{2, map[uint32]map[string]bool{7: {"m": true}}}, true, &part{1, 2}, "id"},
 		answer{[]*census{{extent{0, 64, 2}, []*flinkPart{flink}, []ownedPart{{Key{"shop", "totals", ""}, true, 1, 2}},
 			map[string]keyspacePart{"shop": {3, 4}}, []trafficPart{{Key{"shop", "totals", ""}, traffic{5, 6, 7}}}}},
 			&Listing{[]*Job{listed}, true}, &part{1, 3}},
@@ -184,7 +184,8 @@ func TestGoldenCalls(t *testing.T) {
 var rewrite = flag.Bool("rewrite", false, "rewrite golden files")
 
 func FuzzServe(f *testing.F) {
-	for _, seed := range []string{`{"census":true}`, `{"part":{"answer":1,"index":-1}}`, `{"recent":7}`} {
+	for _, seed := range []string{`{"census":true}`, `{"part":{"answer":1,"index":-1}}`, `{"recent":7}`,
+		`{"dropped":"id"}`} {
 		f.Add([]byte(seed))
 	}
 	m := managerWith(1)

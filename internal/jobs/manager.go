@@ -85,7 +85,7 @@ type Manager struct {
 // New returns a Manager. Resume points expire while Run runs.
 func New(host Host, o Options) *Manager {
 	return &Manager{host: host, opts: o,
-		meter: meter{traffic: map[source]*[slots]slot{}, starts: map[starter]starts{}}}
+		meter: meter{began: time.Now(), traffic: map[source]*[slots]slot{}, starts: map[starter]starts{}}}
 }
 
 func (m *Manager) sync(ctx context.Context) (*meta.View, error) {
@@ -160,7 +160,7 @@ func (m *Manager) Run(ctx context.Context) {
 			return
 		case <-time.After(pause):
 		}
-		m.meter.forget(m.host.WallMs())
+		m.meter.forget(m.meter.nowMs())
 		v, err := m.host.View()
 		if err != nil || m.host.LeaderHint(base.SystemGroup) != m.opts.NodeID ||
 			!hasJobs(v.States()) && len(v.IdlePoints()) == 0 {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/keelstate/keelstate/engine"
 	"github.com/keelstate/keelstate/engine/state"
@@ -38,7 +39,8 @@ func (t traffic) plus(o traffic) traffic {
 	return traffic{t.Rows + o.Rows, t.Throttled + o.Throttled, t.Refused + o.Refused}
 }
 
-// starts is a series of attempts of a Flink job's tasks to open their branches.
+// starts is a series of attempts of a Flink job's tasks to open their branches. Its times are the meter's own
+// in a meter, and those of the wall clock in a census.
 type starts struct {
 	FirstMs uint64 `json:"firstMs"`
 	LastMs  uint64 `json:"lastMs"`
@@ -66,10 +68,15 @@ type slot struct {
 
 // meter remembers what jobs have recently sent to this node. A new leader starts from nothing.
 type meter struct {
+	began time.Time
+
 	mu      sync.Mutex
 	traffic map[source]*[slots]slot
 	starts  map[starter]starts
 }
+
+// nowMs is the meter's own time, which is monotonic (JB5). It is never 0, which stands for no time.
+func (m *meter) nowMs() uint64 { return 1 + uint64(time.Since(m.began).Milliseconds()) }
 
 // Observe notes the write of a job. The caller submits it with the returned function in place of done.
 // A nil Manager notes nothing.
@@ -91,14 +98,14 @@ func (m *Manager) Observe(shard base.GroupID, req *raftfsm.Request, done func(ra
 		}
 	case first.Op == state.OpBranch:
 		if from.state = first.State; branch.ActionOf(first.Value) == branch.Open {
-			m.meter.opened(from, first.Value, m.host.WallMs())
+			m.meter.opened(from, first.Value, m.meter.nowMs())
 		}
 	default:
 		return done
 	}
 	return func(r raftfsm.Result) {
 		if t := trafficOf(&r, rows); t != (traffic{}) {
-			m.meter.add(from, t, m.host.WallMs())
+			m.meter.add(from, t, m.meter.nowMs())
 		}
 		done(r)
 	}
@@ -193,8 +200,17 @@ func (m *meter) forget(nowMs uint64) {
 	})
 }
 
+// forgetJob ends the series of a job that was dropped. Without its checkpoints, they would look like a loop.
+func (m *meter) forgetJob(id string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	maps.DeleteFunc(m.starts, func(who starter, _ starts) bool { return who.id == id })
+}
+
 // addTo completes the census of a shard.
-func (m *meter) addTo(c *counter, shard base.GroupID, nowMs uint64) {
+func (m *meter) addTo(c *counter, shard base.GroupID, wallMs uint64) {
+	nowMs := m.nowMs()
+	onWall := func(ms uint64) uint64 { return wallMs - min(wallMs, nowMs-min(nowMs, ms)) }
 	keys := map[engine.FamilyID]Key{}
 	for _, d := range c.view.Declarations() {
 		keys[d.ID] = Key{Keyspace: d.Keyspace, State: d.Name}
@@ -206,7 +222,7 @@ func (m *meter) addTo(c *counter, shard base.GroupID, nowMs uint64) {
 		if key, declared := keys[who.state]; declared {
 			application := strings.TrimSuffix(key.State, flinkfmt.NoticesSuffix)
 			job := c.job(key.Keyspace, application, &flinkfmt.Label{JobID: who.id, JobName: who.name})
-			job.Restarts = job.Restarts.plus(s)
+			job.Restarts = job.Restarts.plus(starts{onWall(s.FirstMs), onWall(s.LastMs)})
 		}
 	}
 }

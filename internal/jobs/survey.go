@@ -23,6 +23,8 @@ type request struct {
 	Recent bool `json:"recent,omitempty"`
 	// Part asks for a piece of a large answer. The reply is its bytes.
 	Part *part `json:"part,omitempty"`
+	// Dropped is the id of a Flink job whose restarts the node is to forget.
+	Dropped string `json:"dropped,omitempty"`
 }
 
 type answer struct {
@@ -45,6 +47,10 @@ func (m *Manager) Serve(ctx context.Context, _ base.NodeID, raw []byte) ([]byte,
 		return m.large.encode(answer{Recent: m.recent.Load()})
 	}
 	var out answer
+	if q.Dropped != "" {
+		m.meter.forgetJob(q.Dropped)
+		return m.large.encode(out)
+	}
 	for _, shard := range m.host.Shards() {
 		if !shard.InOffice() && !q.Stale {
 			continue
