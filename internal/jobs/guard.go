@@ -30,9 +30,13 @@ func (m *Manager) GuardRollback(ctx context.Context, checkpoint uint64, own []st
 		return nil
 	}
 	l := m.surveyLeaders(ctx, v)
+	sinceMs, caveat := c.CreatedMs, ""
+	if misdated(c, m.host.WallMs()) {
+		sinceMs, caveat = 1, " (the checkpoint is dated in the future, so progress of any age counts)"
+	}
 	var harmed []string
 	for _, j := range l.Jobs {
-		if !slices.Contains(own, j.Keyspace) && (j.Running || j.ProgressMs >= c.CreatedMs) {
+		if !slices.Contains(own, j.Keyspace) && (j.Running || j.ProgressMs >= sinceMs) {
 			harmed = append(harmed, j.String())
 		}
 	}
@@ -46,6 +50,6 @@ func (m *Manager) GuardRollback(ctx context.Context, checkpoint uint64, own []st
 		return nil
 	}
 	return &base.Error{Cause: base.ErrPrecondition, Field: "own_keyspaces", Ordinal: -1, Hint: fmt.Sprintf(
-		"a rollback takes all keyspaces back, and would harm %s; see keelctl checkpoint rollback %d --dry-run",
-		strings.Join(harmed, ", "), checkpoint)}
+		"a rollback takes all keyspaces back, and would harm %s%s; see keelctl checkpoint rollback %d --dry-run",
+		strings.Join(harmed, ", "), caveat, checkpoint)}
 }

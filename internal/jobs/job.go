@@ -16,6 +16,9 @@ import (
 // Owners have no lease that would tell.
 const activeWithin = time.Minute
 
+// clockTolerance is how far the clocks of nodes may differ without a warning in the status.
+const clockTolerance = 10 * time.Second
+
 // Listing is all jobs, in the order of their keyspaces and names.
 type Listing struct {
 	Jobs []*Job `json:"jobs,omitempty"`
@@ -106,7 +109,7 @@ func assemble(v *meta.View, shards []*census, nowMs uint64) (all []*Job) {
 		}
 	}
 	backups := slices.DeleteFunc(v.Checkpoints(), func(c *meta.Checkpoint) bool {
-		return c.Phase != meta.CheckpointCompleted
+		return c.Phase != meta.CheckpointCompleted || misdated(c, nowMs)
 	})
 	for _, p := range flink {
 		if v.State(p.Keyspace, p.State) != nil || len(p.Records) > 0 {
@@ -127,6 +130,9 @@ func assemble(v *meta.View, shards []*census, nowMs uint64) (all []*Job) {
 	})
 	return all
 }
+
+// misdated reports that a checkpoint is dated in the future. A clock is or was wrong, so its age is unknown.
+func misdated(c *meta.Checkpoint, nowMs uint64) bool { return age(nowMs, c.CreatedMs) > clockTolerance }
 
 func (j *Job) addTraffic(t traffic) {
 	if !j.Flink() || j.Running || j.part.Restarts.LastMs != 0 {

@@ -7,6 +7,7 @@ import (
 	"github.com/keelstate/keelstate/broadcast/meta"
 	"github.com/keelstate/keelstate/cluster/internal/raftgroup"
 	"github.com/keelstate/keelstate/engine/state"
+	"github.com/keelstate/keelstate/internal/state/branch"
 	"github.com/keelstate/keelstate/raftfsm"
 )
 
@@ -64,6 +65,14 @@ func (r *Replica) needsClock(h *raftfsm.Header, v *meta.View, req *raftfsm.Reque
 	for id := range req.States() {
 		if d := h.Declaration(id); d != nil && (d.TTL.Used() || d.Kind == state.KindProcessingTimers) {
 			return true
+		}
+	}
+	for i := range req.Mutations {
+		if m := &req.Mutations[i]; m.Op == state.OpBranch {
+			switch branch.ActionOf(m.Value) {
+			case branch.Open, branch.Mark, branch.Copy: // these store the time of their creation
+				return true
+			}
 		}
 	}
 	return false
