@@ -4,7 +4,9 @@ import io.keelstate.flink.KeelstateOptions;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
+import java.util.stream.StreamSupport;
 import org.apache.flink.api.common.JobID;
+import org.apache.flink.api.common.JobStatus;
 import org.apache.flink.configuration.CheckpointingOptions;
 import org.apache.flink.configuration.Configuration;
 import org.apache.flink.configuration.MemorySize;
@@ -14,6 +16,8 @@ import org.apache.flink.configuration.RestartStrategyOptions;
 import org.apache.flink.configuration.StateBackendOptions;
 import org.apache.flink.configuration.TaskManagerOptions;
 import org.apache.flink.runtime.checkpoint.AbstractCheckpointStats;
+import org.apache.flink.runtime.execution.ExecutionState;
+import org.apache.flink.runtime.executiongraph.AccessExecutionGraph;
 import org.apache.flink.runtime.minicluster.MiniCluster;
 import org.apache.flink.runtime.minicluster.MiniClusterConfiguration;
 import org.apache.flink.streaming.api.environment.StreamExecutionEnvironment;
@@ -21,6 +25,7 @@ import org.apache.flink.streaming.api.environment.StreamExecutionEnvironment;
 /** Flink in this JVM with one backend. Every backend gets the same managed memory, and checkpoints on the local disk. */
 final class Rig {
     private static final String LOOPBACK = "127.0.0.1";
+    private static final long POLL_MILLIS = 100;
 
     final Configuration config = new Configuration();
     final MiniCluster flink;
@@ -54,6 +59,21 @@ final class Rig {
 
     JobID submit(StreamExecutionEnvironment env) throws Exception {
         return flink.submitJob(env.getStreamGraph().getJobGraph()).get().getJobID();
+    }
+
+    /** Waits until all tasks of a job run. Flink refuses to trigger a checkpoint earlier. */
+    void awaitTasks(JobID job) throws Exception {
+        while (!tasksRun(job)) {
+            requireRunning(job);
+            Thread.sleep(POLL_MILLIS);
+        }
+    }
+
+    private boolean tasksRun(JobID job) throws Exception {
+        AccessExecutionGraph graph = flink.getExecutionGraph(job).get();
+        return graph.getState() == JobStatus.RUNNING
+                && StreamSupport.stream(graph.getAllExecutionVertices().spliterator(), false)
+                        .allMatch(task -> task.getExecutionState() == ExecutionState.RUNNING);
     }
 
     /** The mean duration of the newest completed checkpoints. */

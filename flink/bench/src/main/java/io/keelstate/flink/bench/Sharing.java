@@ -124,7 +124,8 @@ final class Sharing {
                 .set(KeelstateOptions.RESUME_POINTS_INTERVAL, Duration.ofSeconds(15));
         Job with = new Job("with", KEYS, manual.clone());
         Job without = new Job("without", KEYS, manual.set(KeelstateOptions.RESUME_POINTS_KEEP, 0));
-        Thread.sleep(TURN_MILLIS);
+        rig.awaitTasks(with.id);
+        rig.awaitTasks(without.id);
         List<Job> turns = Arrays.asList(without, with, with, without);
         Random random = new Random();
         long rounds = Math.max(1, SECONDS * 1000 / TURN_MILLIS);
