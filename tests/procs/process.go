@@ -121,10 +121,31 @@ func (p *Process) Running() bool {
 	}
 }
 
-// Signal sends a signal, unless the process has exited.
+// Signal sends a signal, unless the process has exited. For SIGSTOP it waits until the process has stopped.
 func (p *Process) Signal(s syscall.Signal) {
 	if p != nil {
 		_ = p.Cmd.Process.Signal(s) // fails only after the exit
+		if s == syscall.SIGSTOP {
+			p.awaitStop()
+		}
+	}
+}
+
+// awaitStop is needed because the other threads run on until the main one leaves a call such as fsync.
+// Without /proc it returns at once.
+func (p *Process) awaitStop() {
+	for tick, deadline := time.Tick(time.Millisecond), time.After(time.Minute); ; {
+		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.Cmd.Process.Pid))
+		if err != nil || bytes.Contains(stat, []byte(") T ")) {
+			return
+		}
+		select {
+		case <-tick:
+		case <-p.done:
+			return
+		case <-deadline:
+			return
+		}
 	}
 }
 

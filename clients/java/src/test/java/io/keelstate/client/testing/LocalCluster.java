@@ -175,7 +175,7 @@ public final class LocalCluster implements AutoCloseable {
 
     /** Freezes a node: its connections stay open, and it answers nothing. */
     public void pause(int node) {
-        nodes.get(node).signal("STOP");
+        nodes.get(node).pause();
     }
 
     public void resume(int node) {

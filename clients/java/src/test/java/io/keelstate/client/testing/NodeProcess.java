@@ -78,7 +78,28 @@ final class NodeProcess {
         shell = null;
     }
 
-    /** Sends a signal, such as STOP, to the node itself. */
+    /** Returns once the node has stopped. Until its main thread leaves a call such as fsync, the others run on. */
+    void pause() {
+        signal("STOP");
+        Path stat = Path.of("/proc", Long.toString(process().pid()), "stat");
+        long deadline = System.nanoTime() + TimeUnit.MINUTES.toNanos(1);
+        while (Files.exists(stat) && !stopped(stat)) {
+            if (System.nanoTime() - deadline > 0) {
+                throw new IllegalStateException("node " + id + " has not stopped");
+            }
+            LockSupport.parkNanos(TimeUnit.MILLISECONDS.toNanos(5));
+        }
+    }
+
+    private static boolean stopped(Path stat) {
+        try {
+            return Files.readString(stat).contains(") T ");
+        } catch (IOException e) {
+            throw new UncheckedIOException(e);
+        }
+    }
+
+    /** Sends a signal, such as CONT, to the node itself. */
     void signal(String name) {
         Programs.run(List.of("sh", "-c", "kill -" + name + " " + process().pid()), dir);
     }
