@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	pb "github.com/keelstate/keelstate/api/keelstatepb"
@@ -31,6 +32,8 @@ type operator struct {
 	giveUp  context.CancelFunc
 	cluster rescaler.Cluster
 	rnd     *rand.Rand
+	// limit calls giveUp. It is nil while other faults may be in force.
+	limit atomic.Pointer[time.Timer]
 	// crashes ends all nodes as soon as an operation reports done.
 	crashes bool
 	// subjects are the nodes that get an empty disk.
@@ -51,6 +54,7 @@ func (o *operator) do(requests ...*pb.RescaleRequest) error {
 		if plan.Operation == 0 {
 			continue
 		}
+		o.renewLimit()
 		if o.did = append(o.did, plan.Summary); o.crashes {
 			if err := o.crashAll(); err != nil {
 				return err

@@ -27,7 +27,7 @@ const (
 const (
 	// replication is that of the harness's clusters.
 	replication = 3
-	// operationLimit is how long a change may take while no fault is in force.
+	// operationLimit is how long each operation of a change may take while no fault is in force.
 	operationLimit = 2 * time.Minute
 )
 
@@ -144,9 +144,18 @@ func (o *operator) undisturbed(part func(*operator) error) error {
 		defer context.AfterFunc(o.Interrupted, o.giveUp)()
 	}
 	limit := time.AfterFunc(operationLimit, o.giveUp)
+	o.limit.Store(limit)
 	err := part(o)
+	o.limit.Store(nil)
 	if !limit.Stop() && err != nil {
 		return fmt.Errorf("after %s without a fault: %w", operationLimit, err)
 	}
 	return err
+}
+
+// renewLimit gives the next operation its own time, unless the time is up already.
+func (o *operator) renewLimit() {
+	if limit := o.limit.Load(); limit != nil && limit.Stop() {
+		limit.Reset(operationLimit)
+	}
 }

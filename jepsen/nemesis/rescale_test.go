@@ -6,8 +6,10 @@ import (
 	"context"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/keelstate/keelstate/jepsen/host"
 )
@@ -50,6 +52,30 @@ func TestFaultsGoOnWhileAnOperationRuns(t *testing.T) {
 			further := s.Records()[1:]
 			if counts := Count(further); len(further) != want || counts["d"]+counts[KindRescale]+len(w.inForce) > 0 {
 				t.Errorf("want %d rounds, got %v", want, further)
+			}
+		}
+	})
+}
+
+func TestEachOperationOfAChangeHasItsOwnLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const slow, stuck = operationLimit - time.Second, operationLimit + time.Second
+		for _, lasts := range [][]time.Duration{{slow, slow, slow}, {stuck}, {slow, stuck}} {
+			o := &operator{Env: NewEnv(&host.Fleet{}, 1)}
+			o.ctx, o.giveUp = context.WithCancel(t.Context())
+			err := o.undisturbed(func(*operator) error {
+				for _, d := range lasts {
+					if pauseFor(o.ctx, d); o.ctx.Err() != nil {
+						return o.ctx.Err()
+					}
+					o.renewLimit()
+				}
+				return nil
+			})
+			o.giveUp()
+			if (err != nil) != slices.Contains(lasts, stuck) ||
+				err != nil && !strings.Contains(err.Error(), "after 2m0s without a fault") {
+				t.Errorf("operations of %v: %v", lasts, err)
 			}
 		}
 	})
