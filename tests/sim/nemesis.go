@@ -67,12 +67,13 @@ func allFaults() []fault {
 		{"clock-step", 4, (*nemesis).clockStep}, {"clock-drift", 2, (*nemesis).clockDrift}, {"transfer", 5, (*nemesis).transfer},
 		{"snapshot", 3, (*nemesis).snapshot}, {"late-news", 4, (*nemesis).lateNews}, {"hot-seat", 2, (*nemesis).hotSeat},
 		{"log-lost-behind", 1, (*nemesis).lostBehind}, {"hung-leader", 2, (*nemesis).hungLeader}, {"crash-flushed", 2, (*nemesis).crashFlushed},
-		{"unsynced-leader", 1, (*nemesis).unsyncedLeader},
+		{"unsynced-leader", 1, (*nemesis).unsyncedLeader}, {"slow-start", 1, (*nemesis).slowStart},
 	}
 }
 
 // schemes are the faults that are made of several.
-var schemes = []string{"late-news", "hot-seat", "log-lost-behind", "hung-leader", "crash-flushed", "unsynced-leader"}
+var schemes = []string{"late-news", "hot-seat", "log-lost-behind", "hung-leader", "crash-flushed", "unsynced-leader",
+	"slow-start"}
 
 // step puts some faults in force, holds them and undoes them.
 func (n *nemesis) step() {

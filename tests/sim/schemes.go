@@ -136,6 +136,22 @@ func (n *nemesis) unsyncedLeader() (string, func()) {
 	return fmt.Sprintf("%s of %s, with its last entries on %s alone", name(leader), g, name(holder)), undo
 }
 
+// slowStart restarts all nodes on slow disks. No store has the last acknowledged writes, and the first
+// command of a new leader, which brings them back, takes long to commit (CL3).
+func (n *nemesis) slowStart() (string, func()) {
+	who, revive := n.crashAll()
+	revive()
+	by := n.between(n.cfg.ElectionTimeout/8, n.cfg.ElectionTimeout/3)
+	slowDown := func(by time.Duration) {
+		for _, h := range n.hosts {
+			h.disk.set(func(l *life) { l.slow = by })
+		}
+	}
+	slowDown(by)
+	n.sleep(4 * n.cfg.ElectionTimeout)
+	return fmt.Sprintf("%s, with disks that are slow by up to %v", who, by), func() { slowDown(0) }
+}
+
 // crashFlushed has all stores of a shard flushed, as an operator does who compacts
 // them, and as RocksDB does by itself whenever its memory is full; then it kills
 // one, whose store holds more than its newest snapshot.
