@@ -20,7 +20,7 @@ import (
 	"github.com/keelstate/keelstate/tests/s3server"
 )
 
-// runbook runs the commands of docs/resume-points.md for two Flink jobs, each of which is named after its output.
+// runbook runs the commands of docs/resume-points.md for Flink jobs, each of which is named after its output.
 type runbook struct {
 	operator
 	flink *flink
@@ -124,6 +124,7 @@ func (r *runbook) resumeJobs(parallelism int) {
 }
 
 // Two Flink jobs and a Go job go through each disaster of the runbook, with Flink's default retention.
+// The short form has one Flink job and one disaster.
 func TestFlinkJobsSurviveTheDisastersOfTheRunbook(t *testing.T) {
 	s3 := s3server.Run(t)
 	o := operator{placeNodes(t, "node", "rocks"), current}
@@ -136,9 +137,14 @@ func TestFlinkJobsSurviveTheDisastersOfTheRunbook(t *testing.T) {
 	f := startFlink(t, "state.backend.keelstate.endpoints: "+strings.Join(o.endpoints, ","),
 		"state.backend.keelstate.resume-points.interval: 1 s",
 		"state.backend.keelstate.cache-size: 8kb") // so the tasks read their disk tiers
-	f.start("taskmanager")
-	f.start("taskmanager")
-	r := &runbook{operator: o, flink: f, feed: f.feedFlights("output", "second"), ids: map[string]string{}}
+	jobs := []string{"output", "second"}
+	if testing.Short() {
+		jobs = jobs[:1]
+	}
+	for range jobs {
+		f.start("taskmanager")
+	}
+	r := &runbook{operator: o, flink: f, feed: f.feedFlights(jobs...), ids: map[string]string{}}
 	r.feed.repeats = true
 	f.await("the JobManager answers", func() error { return f.call(http.MethodGet, "overview", &struct{}{}) })
 	for _, name := range r.feed.outputs {
@@ -147,9 +153,11 @@ func TestFlinkJobsSurviveTheDisastersOfTheRunbook(t *testing.T) {
 	}
 	goJob := startFlights(o.nodes, current)
 	goJob.during(func() { r.feed.goesOn("at first") })
-	f.jobManager.Kill()
-	f.start("jobmanager")
-	r.feed.goesOn("after the JobManager was killed")
+	if !testing.Short() {
+		f.jobManager.Kill()
+		f.start("jobmanager")
+		r.feed.goesOn("after the JobManager was killed")
+	}
 	r.awaitPoints()
 
 	var backup struct{ Number int }
