@@ -96,16 +96,21 @@ help: ## list the targets
 deps: ## install what the build needs and the machine lacks
 	@build/deps.sh
 
-.PHONY: test-tools host-tools
+.PHONY: test-tools host-tools s3-server downloads
 tools: test-tools ## install all test tools, once
 	@GO="$(GO)" build/golangci.sh
 	@build/deps.sh chromium-driver
 	@build/prometheus.sh
 
-# What `make test` needs.
-test-tools: host-tools
-	@build/deps.sh rocksdb-tools ccache
+# What `make test` needs. The S3 server compiles while the rest waits for the network.
+test-tools: deps
+	@$(MAKE) --no-print-directory -j2 s3-server downloads
+s3-server:
 	@GO="$(GO)" GOGC=400 build/tools.sh
+downloads: host-tools
+	@build/deps.sh rocksdb-tools ccache
+	@build/python.sh
+	@$(GO) mod download
 
 # What the chaos harness makes hosts and faults with; it can only as root.
 unit race stress crash chaos jepsen soak mutants: host-tools

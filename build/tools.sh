@@ -20,7 +20,12 @@ if command -v flock >/dev/null 2>&1; then
     flock 9
     ! there || exit 0
 fi
-echo "tools: building versitygw $version (once; about a minute and a half of one core)" >&2
+echo "tools: building versitygw $version (once; about two minutes)" >&2
 # As in the Makefile, so that the tests reuse the compiled standard library.
-GOBIN=$bin GOFLAGS=-mod=mod "${GO:-go}" install -gcflags=all=-dwarf=false -ldflags='-s -w' "$module@$version"
+set -- -gcflags=all=-dwarf=false
+# These are large, and serve other back ends than a directory. They compile sooner without optimization.
+for library in aws/aws-sdk-go-v2/service apache goccy Azure; do
+    set -- "$@" "-gcflags=github.com/$library/...=-N -l -dwarf=false"
+done
+GOBIN=$bin GOFLAGS=-mod=mod "${GO:-go}" install "$@" -ldflags='-s -w' "$module@$version"
 echo "$version" >"$stamp"
