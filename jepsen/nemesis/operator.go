@@ -203,8 +203,10 @@ func (o *operator) missMove() error {
 	if err := o.do(q); err != nil {
 		return err
 	}
+	// If the new voter still led when the old one returns, no election would be needed.
+	restart := o.down(o.Fleet.Node(q.Node))
 	o.down(stay[1])
-	return errors.Join(start(), o.serves())
+	return errors.Join(start(), restart(), o.serves())
 }
 
 // loseZone rebalances first, because a drain may have put two replicas of a shard into one zone.
